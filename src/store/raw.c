@@ -172,8 +172,8 @@ enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, 
 {
     *ret = (struct store_row){.family = STORE_MESSAGES, .slot = slot};
 
-    /* store_row_encode writes `edit` only for a message that counts as edited. The index does not have the number of
-     * edits, so use 1. */
+    /* The caller may encode the result as a message row. That keeps message.edit only if the count of edits is not 0.
+     * The index does not have the true count, so use 1. */
     ret->message.body.edits = 1;
     if (!key_edit_parse(key, &ret->channel, &ret->seq) || !has_valid_names(ret))
         return ERR_CORRUPT;
@@ -314,7 +314,7 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
     } else if (range->family == STORE_USERS) {
         /* Proofs, delete jobs and user rows, but not the indexes of jobs, which follow them. */
         key_slot(&raw->lower, range->slot);
-        key_job_index(&raw->upper, range->slot, 0); /* sorts before the first index of jobs */
+        key_job_index(&raw->upper, range->slot, /* index */ 0); /* sorts before the first index of jobs */
     } else {
         /* All rows of the slot. */
         key_slot(&raw->lower, range->slot);
@@ -322,7 +322,7 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
         key_end_of_prefix(&raw->upper);
     }
 
-    /* Continue after the last key that the caller already has. */
+    /* Continue after the last key that the caller already has. A key before the range must not widen the range. */
     if (range->after.len > 0 && bytes_compare(range->after, key_bytes(&raw->lower)) >= 0) {
         if (range->after.len >= KEY_MAX_BYTES) { /* `after` comes from another node, so check its length */
             raw->err = ERR_BAD_FORMAT;

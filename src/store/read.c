@@ -250,8 +250,8 @@ enum err store_get_delete_job(struct store *store, const struct store_snapshot *
     return err == OK ? record_delete_job_decode(key_bytes(&key), buf_bytes(&value->raw), ret) : err;
 }
 
-/* Finds the channel's last row at or before `seq`, in a family whose keys end with a seq. Copies its value to raw
- * and its key to ret_key. */
+/* Finds the channel's last row at or before `seq`, in a family whose keys end with a seq. Copies its value to `raw`
+ * and its key to ret_key. Returns ERR_NOT_FOUND if there is no such row. */
 static enum err find_at_or_before(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
                                   uint32_t slot, struct channel channel, uint64_t seq, struct store_key *ret_key,
                                   struct buf *raw)
@@ -260,7 +260,7 @@ static enum err find_at_or_before(struct store *store, const struct store_snapsh
     struct store_key lower, upper;
     key_channel_seq(&lower, slot, channel, 0);
     key_channel_seq(&upper, slot, channel, seq);
-    key_just_after(&upper);
+    key_just_after(&upper); /* the upper bound is exclusive */
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family, key_bytes(&lower),
                                              key_bytes(&upper), /* is_scan */ false);
 
@@ -284,6 +284,7 @@ static enum err find_at_or_before(struct store *store, const struct store_snapsh
         err = OK;
     }
 
+    /* A failed read looks like an empty range. Only iter_close reports the error. */
     enum err close_err = ops->iter_close(iter);
     return close_err == OK ? err : close_err;
 }

@@ -33,7 +33,8 @@ static uint32_t row_crc(enum store_family family, struct bytes key, struct bytes
 
 enum err record_open(enum store_family family, struct bytes key, struct bytes value, struct reader *ret)
 {
-    if (value.len < 1 + RECORD_CRC_BYTES)
+    enum { VERSION_BYTES = 1 };
+    if (value.len < VERSION_BYTES + RECORD_CRC_BYTES)
         return ERR_CORRUPT;
 
     struct bytes covered = bytes_of(value.data, value.len - RECORD_CRC_BYTES);
@@ -44,7 +45,7 @@ enum err record_open(enum store_family family, struct bytes key, struct bytes va
     if (covered.data[0] != RECORD_VERSION)
         return ERR_WRONG_FORMAT;
 
-    *ret = reader_of(bytes_of(covered.data + 1, covered.len - 1));
+    *ret = reader_of(bytes_of(covered.data + VERSION_BYTES, covered.len - VERSION_BYTES));
     return OK;
 }
 
@@ -446,8 +447,8 @@ static void user_channel_fields(struct codec *codec, void *row)
     struct row_user_channel *user_channel = row;
     CODEC_NUMBERS(codec, &user_channel->log_index, &user_channel->first_seq);
 
-    /* The last two fields are stored only if the row has ever been idle. A writer sees that from idle_index, and a
-     * reader from whether any bytes are left. */
+    /* idle_index and is_idle are stored only if the row has ever been idle; otherwise idle_index is 0. When decoding,
+     * they are present if any bytes are left. */
     bool was_ever_idle;
     if (codec_is_reading(codec)) {
         was_ever_idle = reader_left(&codec->in) > 0;

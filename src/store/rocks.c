@@ -43,13 +43,12 @@ struct rocks_iter {
     rocksdb_iterator_t *raw;
     rocksdb_readoptions_t *options;
     /* A second iterator that reads only the block cache; NULL if this thread may read files. It makes each move
-     * first, to test whether `rows` can make the move without waiting. Its own rows are not used: before RocksDB
+     * first, to test whether `raw` can make the move without waiting. Its own rows are not used: before RocksDB
      * 8.5.2, an iterator can lose the error of one table, and continue without the rows of that table. */
     rocksdb_iterator_t *cache_probe;
     rocksdb_readoptions_t *cache_probe_options;
-    enum err err; /* the first error; saved here because a seek resets RocksDB's status */
-    size_t
-        bytes_since_check; /* bytes stepped over since the last rocks_check_for_slow_reads; see watch_for_slow_moves */
+    enum err err;             /* the first error; saved here because a seek resets RocksDB's status */
+    size_t bytes_since_check; /* see watch_for_slow_moves */
 };
 
 /* Converts to the pointer type of RocksDB's API. The bytes do not end with a zero. */
@@ -79,8 +78,8 @@ struct sample {
     bool is_sampled, is_timed;
 };
 
-/* Starts counting the blocks that the next read takes from the cache and from files. Call end_counting_blocks after the read.
- * Counting is slow, so it is done only in two cases:
+/* Starts counting the blocks that the next read takes from the cache and from files. Call end_counting_blocks after the
+ * read. Counting is slow, so it is done only in two cases:
  * - is_sampled: one lookup in SAMPLE_EVERY serves to estimate the hit rate of the cache.
  * - is_timed: reads have been slow, and rocks_wait.c wants to know whether files are the cause.
  * is_lookup is true for a get or a seek, and false for a step to an adjacent row. */
@@ -101,8 +100,8 @@ static struct sample begin_counting_blocks(bool is_lookup)
     return sample;
 }
 
-/* Ends what begin_counting_blocks has begun: disables the counters, and reports the blocks that the read took from files and
- * from the cache. A sampled read stands for SAMPLE_EVERY reads. */
+/* Ends what begin_counting_blocks has begun: disables the counters, and reports the blocks that the read took from
+ * files and from the cache. A sampled read stands for SAMPLE_EVERY reads. */
 static void end_counting_blocks(struct rocks *rocks, struct sample sample)
 {
     if (sample.counters == NULL)
@@ -169,7 +168,8 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
     mutex_unlock(&rocks->damage_lock);
     free(path);
 
-    /* A compaction that meets the damage would stop all writes, so switch compactions off. */
+    /* A compaction that meets the damage would stop all writes. Now that is_damaged is set, this call switches
+     * automatic compactions off. */
     if (is_first_damage)
         rocks_update_auto_compactions(rocks);
     return is_saved;
@@ -197,9 +197,10 @@ enum err rocks_convert_read_error(struct rocks *rocks, char *error)
     return err;
 }
 
-/* Converts and frees the error of a write. After a compaction has met a damaged table, every write fails with that
- * error. Reopening helps (ERR_REOPEN), because the file `damage` then disables compactions. If the database was
- * already opened that way, reopening cannot help, and the result is ERR_DISK_FAILED. */
+/* Converts RocksDB's error of a write or flush to a code, and frees it. The result is ERR_DISK_FAILED, with one
+ * exception. After a compaction has met a damaged table, every write fails with `Corruption`. Writes work again if the
+ * database is reopened without compactions, which the file `damage` ensures. So the result is ERR_REOPEN if that file
+ * could be written, and did not already exist at the last open. */
 static enum err convert_write_error(struct rocks *rocks, char *error, struct why *why)
 {
     bool can_reopen = false;
@@ -291,7 +292,7 @@ static void rocks_batch_delete_range(struct engine *engine, struct engine_batch 
 /* Returns the error of the write that has failed, or OK if none has.
  *
  * RocksDB accepts writes again when a full disk has space. But nobody knows whether the failed batch is in the
- * write-ahead log, so a later batch could leave a gap that no start accepts. */
+ * write-ahead log, so a later batch could leave a gap in that log. The node could then refuse to start. */
 static enum err check_no_failed_write(const struct rocks *rocks, struct why *why)
 {
     if (!atomic_load(&rocks->has_failed_write))
@@ -400,8 +401,8 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     disable_perf_counters_once();
     rocks_key(&full_key, family, key);
 
-    /* Make the read. begin_counting_blocks and end_counting_blocks measure its use of the cache. engine_begin_read and engine_end_read
-     * mark its beginning and end, so that other threads can see if it hangs. rocks_check_for_slow_reads detects a slow disk. */
+    /* Count the blocks that the read uses, for the cache statistics and to detect a slow disk. engine_begin_read and
+     * engine_end_read let other threads see a read that hangs. */
     struct sample sample = begin_counting_blocks(/* is_lookup */ true);
     engine_begin_read();
     rocksdb_pinnableslice_t *found =
@@ -523,9 +524,9 @@ static void move_raw_iter(rocksdb_iterator_t *raw, enum move move, const struct 
         rocksdb_iter_prev(raw);
 }
 
-/* Called after each move of an iterator, to notice a slow disk. rocks_check_for_slow_reads does that by reading the clock,
- * which would make a scan a tenth slower if it ran for every row. So it runs after each seek, but for steps only once
- * per CHECK_EVERY_BYTES. That is half a block of a table, so it rarely spans more than one file read. */
+/* Called after each move of an iterator, to notice a slow disk. rocks_check_for_slow_reads does that by reading the
+ * clock, which would make a scan a tenth slower if it ran for every row. So it runs after each seek, but for steps only
+ * once per CHECK_EVERY_BYTES. That is half a block of a table, so it rarely spans more than one file read. */
 static void watch_for_slow_moves(struct rocks_iter *it, enum move move)
 {
     enum { CHECK_EVERY_BYTES = 4096, ROW_BYTES = 128 }; /* ROW_BYTES: counted for each row, besides its value */
@@ -613,12 +614,11 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 {
     struct rocks_iter *it = iter_of(iter);
 
-    /* The position is not needed, but load_row_or_error also sets it->err if RocksDB's last move has failed. */
-    load_row_or_error(it);
+    load_row_or_error(it); /* only the error is needed */
     enum err err = it->err;
 
-    /* A thread that must not wait times its reads, so that it can avoid a slow disk in later ones. watch_for_slow_moves
-     * does that only every few rows. Time the rest here, or a short iteration would go unnoticed. */
+    /* Moves check for a slow disk only every few rows. Check the remaining moves now, or the slow reads of a short
+     * iteration would go unnoticed. */
     if (it->bytes_since_check > 0)
         rocks_check_for_slow_reads();
 
@@ -633,8 +633,8 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 }
 
 /* ---- maintenance -------------------------------------------------------------------------------- */
-/* Sets the capacity of the block cache: its configured size minus the memory of open tables and of the Raft log's
- * index, but at least half of the configured size. */
+/* Sets the capacity of the block cache. The configured cache_bytes also have to cover the memory of open tables and of
+ * the Raft log's index. The cache gets the rest, but at least half. */
 static void set_cache_capacity(struct rocks *rocks)
 {
     uint64_t other_bytes =
@@ -670,7 +670,8 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     set_cache_capacity(rocks);
 
     /* The column families share the write-ahead log, so RocksDB can delete a log file only after both are flushed. The
-     * delete log is quick to flush and goes first, so that few writes fall between the two flushes.
+     * delete log is quick to flush and goes first. Rows that it gets between the two flushes keep another log file
+     * alive, so that time should be short.
      *
      * A FAILPOINT lets a test crash the process here. That is meant for the real database, not for the temporary one
      * (is_scratch) in which a starting node checks that purges work. */
@@ -943,8 +944,8 @@ static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
     if (err != OK)
         return err;
 
-    /* The preview is a temporary directory that shows the log as if it ended at the gap. RocksDB reads the whole log
-     * into memory, so the preview is not needed afterwards. */
+    /* The preview is a temporary directory in /dev/shm that shows the log as if it ended at the gap, by links into
+     * /proc. The open reads the whole log into memory, so the preview is not needed afterwards. */
     struct rocks_wal_preview preview;
     err = rocks_preview_cut(&rocks->gap_cut, &preview, why);
     if (err == OK) {
@@ -995,7 +996,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
     if (err == OK && !create && !options->read_only)
-        err = rocks_prepare_recovery(rocks, why);
+        err = rocks_prepare_recovery(rocks, why); /* lets the open succeed on a nearly full disk */
     if (err != OK)
         return err;
 

@@ -141,7 +141,8 @@ MUST_USE enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_num
 /* Takes the bytes of a batch as the write-ahead log stores them, and returns the number in its batch marker. Returns 0
  * if the batch does not end with a marker. */
 uint64_t rocks_batch_number(struct bytes batch);
-/* Returns whether both column families have a gap after the same batch, and sets *ret_last_before to its number. */
+/* Returns whether both column families have a gap after the same batch, and sets *ret_last_before to its number.
+ * Returns false if the markers cannot be read. */
 bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before);
 /* The last step of checking the write-ahead log at a start. The caller has opened the database read-only, and has found
  * that the batches up to last_batch include all synced ones. If a gap follows last_batch, this function cuts the log
@@ -182,8 +183,9 @@ MUST_USE enum err rocks_space_start(struct rocks *rocks, struct why *why);
 
 /* Ends the thread that watches the free space, and frees its locks. Call it before the database is closed. */
 void rocks_space_stop(struct rocks_space *space);
-/* Changes options of a column family. Returns false and changes nothing if the disk is too full for that. The caller
- * holds space.options_lock. */
+/* Changes options of a column family. Returns false only if the disk is too full to try; the caller can try again
+ * later. An error from RocksDB counts as a failure of the whole store, so it is left to store_poll, and the result is
+ * true. The caller holds space.options_lock. */
 bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t count, const char *const *names,
                        const char *const *values);
 /* Switches automatic compactions on if no table is damaged and the disk has enough space, and off otherwise. */
@@ -268,9 +270,9 @@ bool rocks_must_use_cache_only(struct rocks *rocks);
 /* A cheap first check for a slow disk. Call it after one or a few reads. If they took long and the thread has slept in
  * them, the thread's next reads are timed one by one (rocks_begin_timed_read). */
 void rocks_check_for_slow_reads(void);
-/* Once rocks_check_for_slow_reads has seen slow reads, single reads are timed, to tell whether files are the cause. Call
- * rocks_begin_timed_read just before each read. If it returns true, count the blocks that the read takes from files,
- * and pass the count to rocks_end_timed_read. */
+/* Once rocks_check_for_slow_reads has seen slow reads, single reads are timed, to tell whether files are the cause.
+ * Call rocks_begin_timed_read just before each read. If it returns true, count the blocks that the read takes from
+ * files, and pass the count to rocks_end_timed_read. */
 bool rocks_begin_timed_read(void);
 void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks);
 /* Records that a thread has slept for took_us in a read of a file. */

@@ -60,8 +60,8 @@ static bool family_can_span_names(struct bytes start)
  * A tombstone that was written before the purge's snapshot is garbage. Its keys go to found->keys.
  *
  * A later tombstone is not garbage, but it may have picked up a name that must be purged. For example, RocksDB may cut
- * [ann, zoe) at the removed key "bob", and then both pieces have "bob" as a bound. Its keys go to found->later_tombstones.
- * A later tombstone within a single channel cannot pick up another name, and is ignored. */
+ * [ann, zoe) at the removed key "bob", and then both pieces have "bob" as a bound. Its keys go to
+ * found->later_tombstones. A later tombstone within a single channel cannot pick up another name, and is ignored. */
 static void collect_range_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
 {
     struct garbage_search *search = arg;
@@ -79,8 +79,9 @@ static void collect_range_tombstone(void *arg, struct bytes start, struct bytes 
     rocks_span_include(span, last);
 }
 
-/* Reads the range tombstones of table i of `files`, and passes each to collect_range_tombstone, which fills search->found.
- * Skips a table that lies outside search->range: in another column family, or before or after its keys. */
+/* Reads the range tombstones of table i of `files`, and passes each to collect_range_tombstone, which fills
+ * search->found. Skips a table that lies outside search->range: in another column family, or before or after its
+ * keys. */
 static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
 {
     if (!rocks_table_is_in(files, i, rocks_column_family_of_range(search->range)))
@@ -156,7 +157,7 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
     rocksdb_perfcontext_reset(counters);
     rocksdb_iter_seek_to_first(rows);
     for (uint64_t steps_since_reset = 0;; steps_since_reset++) {
-        /* The search gives up after store_stop_compacting. */
+        /* Give up if the store is about to close (store_stop_compacting). */
         bool is_given_up = atomic_load(&search->rocks->is_compacting_over);
         bool has_row = !is_given_up && rocksdb_iter_valid(rows);
         struct bytes key = search->range->end;
@@ -182,7 +183,8 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
     buf_done(&previous_key);
 }
 
-/* Searches the range for removed rows, old versions and the tombstones of single rows. */
+/* Searches the range for removed rows, old versions and the tombstones of single rows. Adds their keys to
+ * search->found->keys. */
 static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
 {
     const struct store_purge_range *range = search->range;
@@ -191,7 +193,11 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     /* An iterator does not return garbage, but RocksDB's performance counters show when it steps over some. */
     rocksdb_readoptions_t *options = rocks_scan_options_new(search->purge->snapshot);
     rocksdb_readoptions_set_fill_cache(options, 0);
-    rocksdb_readoptions_set_ignore_range_deletions(options, 1); /* the counters miss keys that these hide */
+
+    /* The counters miss the keys under a range tombstone, so read as if there were no range tombstones. The rows that
+     * one removes then pass for live. That is safe: find_range_tombstones reports the tombstone itself, and RocksDB
+     * drops it only after its rows. */
+    rocksdb_readoptions_set_ignore_range_deletions(options, 1);
     rocksdb_readoptions_set_iterate_lower_bound(options, (const char *)range->start.data, range->start.len);
     rocksdb_readoptions_set_iterate_upper_bound(options, (const char *)range->end.data, range->end.len);
 
@@ -210,18 +216,20 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
 
     if (error == NULL)
         return OK;
-    (void)why_set(why, ERR_DISK_FAILED, "%s", error); /* saves the text, which the next call frees */
+
+    /* Save only the text here. The next call frees it, and chooses the code to return. */
+    (void)why_set(why, ERR_DISK_FAILED, "%s", error);
     return rocks_convert_read_error(search->rocks, error);
 }
 
-/* The rows under a range tombstone need no search of their own: RocksDB drops the tombstone only after them, so
- * finding the tombstone is enough. Range tombstones are searched last, because RocksDB can cut one at the key of a
- * hidden row as long as that row exists. */
+/* The order of the two searches matters, because compactions can run meanwhile. One may drop a removed row, but copy
+ * its key into the bound of a range tombstone. If the search for rows comes too late to see that row, the search for
+ * range tombstones still finds the copy. */
 enum err rocks_find_garbage(struct rocks *rocks, const struct store_purge *purge, const struct store_purge_range *range,
                             struct rocks_garbage *ret, struct why *why)
 {
     struct garbage_search search = {.rocks = rocks, .purge = purge, .range = range, .found = ret};
-    rocks_garbage_done(ret);
+    rocks_garbage_done(ret); /* empties the result of an earlier search */
     enum err err = find_hidden_rows(&search, why);
     return err == OK ? find_range_tombstones(&search, why) : err;
 }

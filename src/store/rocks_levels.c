@@ -17,8 +17,7 @@
  *
  * Terms: A *purge* removes the bytes of deleted rows from the files. A *table* is one of RocksDB's data files.
  * RocksDB keeps its tables in *levels*: new ones enter level 0, and compactions merge them into the levels below. A
- * purge that *takes steps* pauses after each part of its work. rocks->options.levels_for_writes has the sizes for writes, and
- * rocks->levels those in use. */
+ * purge that *takes steps* pauses after each part of its work. rocks->levels has the sizes in use. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -41,8 +40,9 @@ enum {
 
 uint64_t rocks_levels_table_bytes(uint64_t all_bytes)
 {
-    /* The best size is the square root of MANIFEST_WEIGHT * all_bytes; for example, 8 MiB for 64 GiB. Compare the
-     * squares. The factor 2 stops at the nearest power of two, instead of the next higher one. */
+    /* The best size is the square root of MANIFEST_WEIGHT * all_bytes; for example, 8 MiB for 64 GiB. Find the
+     * nearest power of two: double while table_bytes * sqrt(2) is below the best size. The condition has both sides
+     * squared. */
     uint64_t table_bytes = PURGE_TABLE_LEAST_BYTES;
     while (2 * table_bytes * table_bytes < MANIFEST_WEIGHT * all_bytes)
         table_bytes *= 2;
@@ -84,7 +84,8 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
     char digits[ARRAY_LEN(names)][24]; /* enough for any 64-bit number */
     const char *values[ARRAY_LEN(names)];
 
-    /* Do nothing if these sizes are in use. table_factor need not be compared: it never changes alone. */
+    /* Do nothing if these sizes are in use. table_factor need not be compared: it differs only between the sizes
+     * for writes and those for purges, and so does base_bytes. */
     if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes &&
         levels.overlap_bytes == rocks->levels.overlap_bytes)
         return;

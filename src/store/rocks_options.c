@@ -89,7 +89,8 @@ enum { BLOOM_BITS = 16, BLOCK_BYTES = 8192 };
  * used more CPU time than the commands (docs/performance.md). But each file in level 0 slows reads. Level 0 is not
  * compressed, because its files are soon read and written again.
  *
- * LEVEL0_EXTRA_FILES_TO_SLOW, LEVEL0_EXTRA_FILES_TO_STOP: number of additional files at which writes are slowed and stopped. */
+ * LEVEL0_EXTRA_FILES_TO_SLOW, LEVEL0_EXTRA_FILES_TO_STOP: number of additional files at which writes are slowed and
+ * stopped. */
 enum { LEVEL0_FILES = 8, LEVEL0_EXTRA_FILES_TO_SLOW = 16, LEVEL0_EXTRA_FILES_TO_STOP = 32, LEVELS = 7 };
 
 /* The lowest size limit for the level below level 0. RocksDB also merges level 0 when it is larger than that limit,
@@ -259,8 +260,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     if (err != OK)
         return err;
 
-    /* Of the max_background_jobs, one is set aside for flushes, and the others are compactions. The flush threads count
-     * as a single job because flushes are short. */
+    /* Flushes are short, so all FLUSH_THREADS together count as one of the max_background_jobs. Compactions get the
+     * remaining jobs, but at least one. */
     rocksdb_options_set_max_background_flushes(ret->db, FLUSH_THREADS);
     rocksdb_options_set_max_background_compactions(ret->db, MAX((int)options->max_background_jobs - 1, 1));
 

@@ -23,8 +23,9 @@
  * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys. *Garbage*
  *   is the removed rows, old versions and tombstones that tables still have, and a range of keys without any is
  *   *clean*.
- * - A *step* is the work between two pauses of a purge that has takes_steps. *ret_kept names the reason why old
- *   files still exist. */
+ * - A *step* is the work between two pauses of a purge that has takes_steps.
+ * - The *next call* is that of rocks_purge, which its caller repeats until the purge is complete. Until then,
+ *   *ret_kept names the reason why old files still exist. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -168,6 +169,7 @@ static void split_large_ranges(struct rocks *rocks, struct store_purge *purge)
     free(starts);
     rocksdb_livefiles_destroy(files);
 
+    /* The purge gets the parts, and its old ranges are freed. */
     store_purge_swap_ranges(purge, &parts);
     store_purge_done(&parts);
 }
@@ -208,7 +210,7 @@ static enum err find_newest_file(struct rocks *rocks, const char *prefix, const 
  * keeps the tombstone, because the table might have "m". Adding "a" to the span solves that.
  *
  * So this adds the first key of a table in the last level: of the last table that begins before the span ends, or
- * else of the first table. */
+ * else of the first table. If the last level has no tables, the span stays as it is. */
 static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf, struct rocks_span *span)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
@@ -273,18 +275,17 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
     enum rocks_column_family cf = rocks_column_family_of_range(range);
     struct rocks_garbage found = {0};
     struct rocks_span *garbage = &found.keys;
-    struct rocks_span *later_tombstones =
-        &found.later_tombstones; /* of range tombstones that are newer than the snapshot */
+    struct rocks_span *later_tombstones = &found.later_tombstones; /* range tombstones newer than the snapshot */
     *ret = CLEAN_WITHOUT_REWRITE;
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
 
-    /* An optimization for long purges (takes_steps): more rows may have been deleted during the search. A compaction
-     * must keep them as long as the purge's snapshot sees them. With a new snapshot it drops them too, which saves a
-     * second rewrite of the same tables.
+    /* The search of a long purge (takes_steps) takes a while, and more rows may have been deleted meanwhile. The
+     * purge's snapshot still sees them, so the compaction would keep them, and a later purge would rewrite the same
+     * tables again. A new snapshot avoids that.
      *
-     * Skip this if a reader has a snapshot, because the purge must wait for all snapshots older than its own (stage
-     * 1). */
+     * It does not help if a reader has a snapshot too. The rows would then count as garbage, but the reader's snapshot
+     * could keep the compaction from dropping them. */
     if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_no_other_snapshot(rocks))
         renew_snapshot(rocks, purge);
 
@@ -314,7 +315,8 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 }
 
 /* Does stage 3 (see the top of this file) for the ranges that are not clean yet. Stops at the end of a step, or at a
- * range that stays unclean. Sets *ret to the outcome. */
+ * range that stays unclean. Sets *ret to CLEAN_PAUSED in the first case, and otherwise to the outcome of the last range
+ * that it has worked on. */
 static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
     /* The first call for a purge merges close ranges to save compactions, and splits large ones to allow pauses. */
@@ -364,8 +366,8 @@ static enum err force_flush(struct rocks *rocks, struct why *why)
 }
 
 /* Does stage 4: notes the number of the current MANIFEST, and makes RocksDB begin one that lists none of the old
- * tables. A new MANIFEST starts with the tables from before the flush or compaction that created it, so one more
- * flush is needed after the last compaction. */
+ * tables. Each flush or compaction begins a new MANIFEST. But the one that the last compaction began still lists the
+ * tables which that compaction replaced, so one more flush is needed. */
 static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
     enum err err = find_newest_file(rocks, "MANIFEST-", "", &purge->manifest, why);
@@ -471,7 +473,8 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
     return reason;
 }
 
-/* Does stages 1 to 4. If they must be repeated, sets *ret_kept to the reason. */
+/* Does stages 1 to 4, which set purge->is_rewritten when they are complete. Otherwise sets *ret_kept to the reason why
+ * another call is needed: an older snapshot, the end of a step, or garbage that is left. */
 static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
     /* The purge's own snapshot fixes what it must erase: all that was deleted before the snapshot. */
@@ -490,8 +493,9 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
     enum cleaning cleaning;
     enum err err = rewrite_tables(rocks, purge, &cleaning, why);
 
-    /* After CLEAN_NOT_YET, the next call tries the same range again. Keep the snapshot for that call. A new snapshot
-     * would add the latest deletes to the garbage, and so a busy range might never become clean. */
+    /* Free the snapshot, so that it holds back no compaction; the next call takes a new one if needed. But after
+     * CLEAN_NOT_YET, the next call tries the same range again, and needs the same snapshot. A new one would add the
+     * latest deletes to the garbage, and so a busy range might never become clean. */
     if (cleaning != CLEAN_NOT_YET)
         store_purge_free_snapshot(purge);
     if (!purge->is_rewritten)

@@ -100,7 +100,8 @@ static enum err plant_samples(struct engine *engine, struct why *why)
 }
 
 /* ---- the search --------------------------------------------------------------------------------- */
-/* Checks that the search finds garbage in the slot of a sample, or none if the sample is LIVE_ROWS. */
+/* Does step 2 for one sample: the search must find garbage in its slot, or none if the sample is LIVE_ROWS. Returns
+ * ERR_NOT_SUPPORTED if the search is wrong, or cannot parse the tables that this RocksDB has just written. */
 static enum err check_search(struct rocks *scratch, enum sample sample, struct why *why)
 {
     /* The search needs a purge with the slot's keys, a snapshot and its sequence number, as rocks_purge would prepare
@@ -186,7 +187,7 @@ static enum err run_test_in(const struct rocks *rocks, const char *dir, struct w
 
     if (err == OK)
         err = plant_samples(engine, why);
-    FAILPOINT("store.purge_test");
+    FAILPOINT("store.purge_test"); /* a test can crash the process here, to leave the scratch database behind */
     for (enum sample sample = 0; err == OK && sample < SAMPLES; sample++)
         err = check_search(scratch, sample, why);
     if (err == OK)
@@ -215,7 +216,7 @@ enum err rocks_test_purge(struct rocks *rocks, struct why *why)
         err = cleanup_err;
 
     rocks->has_tested_purge = err == OK;
-    if (err == OK || err == ERR_NOT_SUPPORTED)
+    if (err == OK || err == ERR_NOT_SUPPORTED) /* the test has a verdict: passed or failed */
         return err;
 
     /* The test could not be completed. If the disk is full now, report that as the cause. Any other error becomes

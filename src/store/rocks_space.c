@@ -63,7 +63,8 @@ bool rocks_has_space_for_flush(struct rocks *rocks)
 static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family cf)
 {
     /* The property is a text with one line for each level: its number, its files, and its size in whole MiB. One MiB
-     * is added to each size, because it is rounded. */
+     * is added to each size, because it may be rounded down. After the first round, `line` points to the newline
+     * before a line, which sscanf skips. */
     char *level_stats = rocksdb_property_value_cf(rocks->db, rocks->handles[cf], "rocksdb.levelstats");
     uint64_t bytes = UINT64_MAX;
     for (const char *line = level_stats; line != NULL; line = strchr(line + 1, '\n')) {
@@ -124,11 +125,11 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
         return false;
 
     rocksdb_set_options_cf(rocks->db, rocks->handles[cf], (int)count, names, values, &error);
-    if (error != NULL) { /* the next write to the database will fail too, and report the cause */
-        atomic_store(&rocks->has_background_failure, true);
+    if (error != NULL) {
+        atomic_store(&rocks->has_background_failure, true); /* store_poll reports it */
         rocksdb_free(error);
     }
-    return true; /* also after an error: false means only that the disk is too full to try */
+    return true;
 }
 
 void rocks_update_auto_compactions(struct rocks *rocks)
@@ -137,7 +138,8 @@ void rocks_update_auto_compactions(struct rocks *rocks)
     mutex_lock(&space->options_lock);
     bool should_compact = may_compact(rocks);
 
-    /* is_auto_compaction_on[cf] is the setting that RocksDB has. If changing it fails, the next call tries again. */
+    /* is_auto_compaction_on[cf] is the setting that RocksDB has. If the disk is too full to change it, the next call
+     * tries again. */
     const char *const name = "disable_auto_compactions", *const value = should_compact ? "false" : "true";
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
         if (should_compact != space->is_auto_compaction_on[cf] &&
@@ -153,9 +155,10 @@ bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
     if (rocks_has_space(rocks, needed_bytes + all_compaction_space_needed(rocks)))
         return true;
 
-    /* The rows and an automatic compaction do not both fit. The rows alone may, but only if no compaction runs. The
-     * watching thread switches compactions off when space gets short, but a bulk write can fill the disk between two
-     * of its checks. So make that check now. */
+    /* The rows and an automatic compaction do not both fit. The rows alone may, but only if no compaction runs.
+     *
+     * First switch automatic compactions off if they no longer fit. The thread that watches the free space does that
+     * too, but only every IDLE_MS, and a bulk write can fill the disk sooner. */
     rocks_update_auto_compactions(rocks);
     bool is_compacting = rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
     return !is_compacting && rocks_has_space(rocks, needed_bytes);

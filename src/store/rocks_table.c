@@ -51,7 +51,7 @@ static enum err read_block(struct table_file *file, struct bytes handle, struct 
     struct reader place = reader_of(handle);
     uint64_t offset = reader_varint(&place);
     uint64_t len = reader_varint(&place);
-    if (place.failed || len < LE32_BYTES || len > file->bytes)
+    if (place.failed || len < LE32_BYTES || len > file->bytes) /* even an empty block has a le32 count */
         return ERR_CORRUPT;
 
     enum err err = read_at(file, offset, len + TRAILER_BYTES, why);
@@ -66,7 +66,7 @@ static enum err read_block(struct table_file *file, struct bytes handle, struct 
     uint64_t offsets_count = reader_le32(&end);
     uint64_t array_bytes = LE32_BYTES * (offsets_count + 1); /* with the count itself */
     bool is_compressed = reader_u8(&end) != 0;
-    bool is_intact = reader_le32(&end) == (uint32_t)hash64_of(bytes_of(file->buffer.data, len), 0);
+    bool is_intact = reader_le32(&end) == (uint32_t)hash64_of(bytes_of(file->buffer.data, len), /* seed */ 0);
 
     if (is_compressed || !is_intact || array_bytes > len)
         return ERR_CORRUPT;
@@ -96,7 +96,7 @@ static bool next_entry(struct reader *entries, struct bytes *ret_key, struct byt
 /* Checks the footer, and reads the block that lists the table's other blocks by name. */
 static enum err read_metaindex(struct table_file *file, struct reader *ret_entries, struct why *why)
 {
-    /* read_at refuses a file that is shorter than a footer. */
+    /* If the file is shorter than a footer, the offset wraps around, and read_at returns ERR_CORRUPT. */
     enum err err = read_at(file, file->bytes - FOOTER_BYTES, FOOTER_BYTES, why);
     if (err != OK)
         return err;
@@ -108,7 +108,8 @@ static enum err read_metaindex(struct table_file *file, struct reader *ret_entri
     if (checksum_type != ROCKS_XXH3_CHECKSUM || format != ROCKS_TABLE_FORMAT || reader_le64(&footer) != table_magic)
         return ERR_CORRUPT;
 
-    /* The first of the two handles is that of the metaindex block. */
+    /* The first of the two handles is that of the metaindex block. `handles` points into file->buffer, but
+     * read_block parses the handle before it overwrites that buffer. */
     return read_block(file, handles, ret_entries, why);
 }
 

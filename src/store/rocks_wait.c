@@ -86,7 +86,7 @@ void rocks_check_for_slow_reads(void)
         return;
 
     uint64_t now_us = clock_mono_us(), took_us = now_us - timer.start_us;
-    timer.start_us = now_us;
+    timer.start_us = now_us; /* the next call measures from here */
     if (took_us < SLOW_US)
         return;
 
@@ -105,6 +105,8 @@ bool rocks_begin_timed_read(void)
         return false;
 
     timer.reads_to_time--;
+
+    /* rocks_end_timed_read compares with these, to see whether the thread has slept, and how long the read took. */
     timer.sleeps = thread_block_count();
     timer.start_us = clock_mono_us();
     return true;
