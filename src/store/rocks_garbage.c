@@ -16,7 +16,7 @@
  * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys.
  * - A *name* is the id of a channel or a user, which a purge must remove too.
  * - A *span* is the keys from a first to a last one. *Later* means written after the purge took its snapshot, whose
- *   sequence number is purge->change.
+ *   sequence number is purge->snapshot_sequence.
  * - The first byte of each key is its *family*: the kind of row. */
 #include <stdlib.h>
 
@@ -66,7 +66,7 @@ static void collect_range_tombstone(void *arg, struct bytes start, struct bytes 
 {
     struct garbage_search *search = arg;
     bool overlaps = bytes_compare(end, search->range->start) > 0 && bytes_compare(start, search->range->end) < 0;
-    bool is_later = sequence > search->purge->change;
+    bool is_later = sequence > search->purge->snapshot_sequence;
     if (!overlaps || (is_later && !family_can_span_names(start)))
         return;
 

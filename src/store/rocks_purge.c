@@ -244,11 +244,11 @@ enum cleaning {
 };
 
 /* Gives the purge a new snapshot of the store, and frees its old one. Only what was removed before the snapshot
- * counts as garbage. purge->change gets RocksDB's sequence number of that moment. */
+ * counts as garbage. */
 static void renew_snapshot(struct rocks *rocks, struct store_purge *purge)
 {
     store_purge_free_snapshot(purge);
-    purge->change = rocksdb_get_latest_sequence_number(rocks->db);
+    purge->snapshot_sequence = rocksdb_get_latest_sequence_number(rocks->db);
     purge->engine = &rocks->engine;
     purge->snapshot = rocks->engine.ops->snapshot_new(&rocks->engine);
 }
@@ -370,7 +370,7 @@ static enum err force_flush(struct rocks *rocks, struct why *why)
  * tables which that compaction replaced, so one more flush is needed. */
 static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
-    enum err err = find_newest_file(rocks, "MANIFEST-", "", &purge->manifest, why);
+    enum err err = find_newest_file(rocks, "MANIFEST-", "", &purge->last_old_manifest, why);
     return err == OK ? force_flush(rocks, why) : err;
 }
 
@@ -379,7 +379,7 @@ static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, s
  * forces a flush. To keep these flushes few, it does so only at the 1st, 2nd, 4th, 8th, ... call for a purge. */
 static enum err prompt_removal_of_unused_files(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
-    uint64_t calls_count = ++purge->unused_seen;
+    uint64_t calls_count = ++purge->unused_file_sightings;
     bool is_power_of_two = (calls_count & (calls_count - 1)) == 0;
     return is_power_of_two ? force_flush(rocks, why) : OK;
 }
@@ -403,7 +403,7 @@ static enum err rewrite_tables(struct rocks *rocks, struct store_purge *purge, e
 
     /* Note the newest file of the write-ahead log before the flush. Stage 5 waits until it and all older ones are
      * gone. */
-    enum err err = find_newest_file(rocks, "", ".log", &purge->log, why);
+    enum err err = find_newest_file(rocks, "", ".log", &purge->last_old_wal, why);
     if (err == OK)
         err = rocks_flush_keeping_reserve(rocks, why);
     if (err != OK)
@@ -452,19 +452,19 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
 
     /* A table that a compaction has replaced is no longer live, but its file stays while an iterator uses it. It may
      * have purged rows if it was created before the end of stage 3. Tables and MANIFESTs take their numbers from one
-     * counter, and purge->manifest was the newest MANIFEST at that moment. So it is the limit for tables too.
+     * counter, and purge->last_old_manifest was the newest MANIFEST at that moment. So it is the limit for tables too.
      *
      * A purge without ranges only replaces the write-ahead log. Its limit is 0, which matches no table. */
-    uint64_t last_old_table = purge->ranges_count > 0 ? purge->manifest : 0;
+    uint64_t last_old_table = purge->ranges_count > 0 ? purge->last_old_manifest : 0;
 
     for (size_t i = 0; i < names->count && reason == NULL; i++) {
         uint64_t number;
         bool is_old_table = is_numbered_up_to(names->items[i], "", ".sst", last_old_table, &number);
         if (is_old_table && map_find_u64(live, number) == NULL)
             reason = kept_by_iterator;
-        else if (is_old_wal(names->items[i], purge->log))
+        else if (is_old_wal(names->items[i], purge->last_old_wal))
             reason = kept_by_log;
-        else if (is_numbered_up_to(names->items[i], "MANIFEST-", "", purge->manifest, &number))
+        else if (is_numbered_up_to(names->items[i], "MANIFEST-", "", purge->last_old_manifest, &number))
             reason = "manifest";
     }
 
@@ -481,11 +481,10 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
     if (purge->snapshot == NULL)
         renew_snapshot(rocks, purge);
 
-    /* Stage 1. RocksDB numbers all writes, and purge->change is the sequence number at the purge's own snapshot. A
-     * snapshot with a lower number may still see the deleted rows, so a compaction would keep them. The property is 0
-     * if there is no snapshot. */
+    /* Stage 1. A snapshot with a lower sequence number is older than that of the purge. Such a snapshot may still see
+     * the deleted rows, so a compaction would keep them. The property is 0 if there is no snapshot. */
     uint64_t oldest_sequence = rocks_property(rocks, "rocksdb.oldest-snapshot-sequence");
-    if (oldest_sequence != 0 && oldest_sequence < purge->change) {
+    if (oldest_sequence != 0 && oldest_sequence < purge->snapshot_sequence) {
         *ret_kept = "snapshot";
         return OK;
     }

@@ -108,7 +108,7 @@ static enum err check_search(struct rocks *scratch, enum sample sample, struct w
      * it. */
     struct store_purge purge = {.engine = &scratch->engine};
     store_purge_add_family(&purge, sample, STORE_MESSAGES);
-    purge.change = rocksdb_get_latest_sequence_number(scratch->db);
+    purge.snapshot_sequence = rocksdb_get_latest_sequence_number(scratch->db);
     purge.snapshot = scratch->engine.ops->snapshot_new(&scratch->engine);
 
     struct rocks_garbage found = {0};

@@ -554,11 +554,10 @@ struct store_purge {
      * belongs to `engine`. */
     struct engine_snapshot *snapshot;
     struct engine *engine;
-    /* change: RocksDB's sequence number just before `snapshot`; it grows with each write. log: the number of the newest
-     * file of the write-ahead log before the tables were rewritten. */
-    uint64_t change, log;
-    uint64_t manifest;    /* number of the newest MANIFEST that may contain keys of the old tables */
-    uint64_t unused_seen; /* how often store_purge found an old file that nothing needs any more */
+    uint64_t snapshot_sequence;     /* RocksDB's sequence number just before `snapshot`; it grows with each write */
+    uint64_t last_old_wal;          /* number of the newest write-ahead log file before the tables were rewritten */
+    uint64_t last_old_manifest;     /* number of the newest MANIFEST that may contain keys of the old tables */
+    uint64_t unused_file_sightings; /* how often store_purge found an old file that nothing needs any more */
 };
 /* Adds the keys of the channel's messages with these seqs. */
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs);

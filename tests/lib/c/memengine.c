@@ -632,14 +632,14 @@ enum { PURGE_STEPS_MAX = 100 };
 static const char *clean_ranges(struct memdisk *disk, struct store_purge *purge)
 {
     struct list *first = list_first(&disk->pins);
-    if (first != NULL && CONTAINER_OF(first, struct memdisk_pin, link)->seq < purge->change)
+    if (first != NULL && CONTAINER_OF(first, struct memdisk_pin, link)->seq < purge->snapshot_sequence)
         return "snapshot";
 
     memdisk_mark_flushed(disk);
     for (uint32_t rewritten = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
         if (purge->takes_steps && rewritten > purge->ranges_count / PURGE_STEPS_MAX)
             return STORE_PURGE_PAUSED;
-        rewritten += clean_range(disk, &purge->ranges[purge->clean_count], purge->change);
+        rewritten += clean_range(disk, &purge->ranges[purge->clean_count], purge->snapshot_sequence);
     }
     purge->is_rewritten = true;
     return NULL;
@@ -655,7 +655,7 @@ static enum err memory_purge(struct engine *engine, struct store_purge *purge, c
     mutex_lock(&disk->lock);
     bool is_damaged = disk->bad.is_there && disk->bad.is_known;
     if (!purge->is_planned)
-        purge->change = disk->seq;
+        purge->snapshot_sequence = disk->seq;
     purge->is_planned = true;
     *ret_kept = is_damaged ? NULL : clean_ranges(disk, purge);
     mutex_unlock(&disk->lock);

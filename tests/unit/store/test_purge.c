@@ -184,7 +184,7 @@ START_TEST(an_old_table_that_nothing_reads_is_removed)
     store_purge_add_slot(&of_slot, 3);
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
     if (_i == 1)
-        snprintf(path, sizeof(path), "%s/db/%06u.sst", f.dir, (unsigned)of_slot.manifest);
+        snprintf(path, sizeof(path), "%s/db/%06u.sst", f.dir, (unsigned)of_slot.last_old_manifest);
 
     /* RocksDB looks for unused files at the end of each flush and compaction, so the table returns after the last one.
      * A deletion that it has queued can still take the table, and then the loop repeats. */
