@@ -172,8 +172,8 @@ enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, 
 {
     *ret = (struct store_row){.family = STORE_MESSAGES, .slot = slot};
 
-    /* The caller may encode the result as a message row. That keeps message.edit only if the count of edits is not 0.
-     * The index does not have the true count, so use 1. */
+    /* In a message row, `edit` is valid only if the count of edits is not 0. The index does not have the true count,
+     * so use 1. */
     ret->message.body.edits = 1;
     if (!key_edit_parse(key, &ret->channel, &ret->seq) || !has_valid_names(ret))
         return ERR_CORRUPT;
