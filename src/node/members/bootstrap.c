@@ -21,7 +21,7 @@
  *   - member table: lists the nodes, one *row* each, and which of them should hold each slot. The *first* table has
  *     revision 0, and its members are the *founders*.
  *   - offer: the identity and tables that a cluster has sent to this blank node, to invite it.
- *   - caller: a node with data that has connected to this node as to a member of its cluster (growth.caller).
+ *   - caller: a node with data that has connected to this node as to a member of its cluster (growth.caller_name).
  *   - rejection: the error with which this node refuses all requests; OK if there is none (node_rejection). */
 #include <stdio.h>
 #include <string.h>
@@ -192,7 +192,7 @@ static enum err read_is_restored(struct node *node, struct why *why)
     struct cluster_identity predecessor;
     enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &predecessor, &unused_table, why);
     members_done(&unused_table);
-    node->membership->growth.is_restored = err == OK;
+    node->membership->growth.is_growing_after_restore = err == OK;
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -269,7 +269,7 @@ static void create_cluster(struct node *node)
 {
     /* If one of these assertions failed, there could be a second cluster. */
     assert(is_first_by_name(node));
-    assert(node->membership->growth.caller[0] == 0);
+    assert(node->membership->growth.caller_name[0] == 0);
     for (uint32_t i = 1; i < node->options.members_count; i++) { /* members[0] is this node */
         assert(node_peer_is_up(node, node->options.members[i].id));
         assert(is_peer_blank(node, node->options.members[i].id));
@@ -300,15 +300,15 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool blocke
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, blocking_id);
     /* Choose the most specific reason. ERR_NEW_DIRECTORY means that a peer has refused this node, because it knows
-     * this node's name with another data directory. rejected_for is that peer's explanation. Names and reasons are cut
+     * this node's name with another data directory. directory_refusal_text is that peer's explanation. Names and reasons are cut
      * to fit into `text`. */
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
-        (void)snprintf(text, sizeof(text), "%s", node->membership->rejected_for);
-    } else if (node->membership->growth.caller[0] != 0 && !blocker_has_data) {
+        (void)snprintf(text, sizeof(text), "%s", node->membership->directory_refusal_text);
+    } else if (node->membership->growth.caller_name[0] != 0 && !blocker_has_data) {
         (void)snprintf(text, sizeof(text),
                        "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
                        "begins. To give up that data, stop its nodes and restart this one",
-                       node->membership->growth.caller);
+                       node->membership->growth.caller_name);
     } else if (peer == NULL) { /* no node blocks */
         (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
     } else if (blocker_has_data) {
@@ -355,7 +355,7 @@ void bootstrap_tick(struct node *node)
      * data directory. It then creates no cluster. */
     bool blocker_has_data = false;
     node_id blocking_id = find_blocking_node(node, &blocker_has_data);
-    bool has_caller = node->membership->growth.caller[0] != 0;
+    bool has_caller = node->membership->growth.caller_name[0] != 0;
     bool may_have_cluster = has_caller || node_rejection(node) != OK;
     if (blocking_id == 0 && is_first_by_name(node) && !may_have_cluster)
         create_cluster(node);

@@ -21,7 +21,7 @@
  *   - If a restore has made one cluster from the other, restored.c decides.
  *
  * A refusal outlasts a restart only if a probe has found the other node, because the operator has chosen that address.
- * Anyone can *call*, that is connect and claim to be such a node. So a call counts only for CALL_MS. A real member
+ * Anyone can *call*, that is connect and claim to be such a node. So a call counts only for CALL_VALID_MS. A real member
  * calls for as long as it runs.
  *
  * A node of an unrelated cluster cannot stop a cluster of several nodes. The exception is its first
@@ -53,9 +53,9 @@
 #include "sys/log.h"
 
 enum {
-    LISTEN_MS = 3000,       /* wait after startup for unknown members, which reconnect every 2 s */
+    STARTUP_WAIT_MS = 3000, /* wait after startup for unknown members, which reconnect every 2 s */
     YOUNG_MS = 10000,       /* how long unknown members are noticed after a blank start; allows for slow DNS */
-    CALL_MS = 10000,        /* how long a call counts; allows for a few failed attempts to connect */
+    CALL_VALID_MS = 10000,  /* how long a call counts; allows for a few failed attempts to connect */
     ADD_TIMEOUT_MS = 10000, /* time limit of the call that adds a node */
     LOG_EVERY_MS = 30000
 };
@@ -86,7 +86,7 @@ uint32_t grow_count_missing(const struct node *node)
 }
 
 /* Records and logs why a listed node cannot be added. The alarm missing_nodes shows the text. */
-static void note_obstacle(struct node *node, const char *text)
+static void report_obstacle(struct node *node, const char *text)
 {
     struct growth *growth = &node->membership->growth;
     (void)snprintf(growth->obstacle, sizeof(growth->obstacle), "%.*s", (int)sizeof(growth->obstacle) - 1, text);
@@ -106,7 +106,7 @@ static void add_together(struct node *node)
 
     enum err err = change_add_configured(node, node->membership->growth.is_addable, &why);
     if (err != OK) {
-        note_obstacle(node, why.text[0] != 0 ? why.text : err_sentence(err));
+        report_obstacle(node, why.text[0] != 0 ? why.text : err_sentence(err));
         return;
     }
     log_info("node", "adding nodes of 'cluster.members'", "listed=%u", node->options.members_count);
@@ -119,7 +119,7 @@ static void on_added(struct node_call *call, void *arg)
     assert(node->membership->growth.is_adding);
     node->membership->growth.is_adding = false;
     if (call->err != OK)
-        note_obstacle(node, call->why.text);
+        report_obstacle(node, call->why.text);
     node_call_free_result(call);
     free(call);
 }
@@ -151,7 +151,7 @@ static void add_one(struct node *node, const struct node_member *member)
 /* Adds nodes that the last round has found addable. A node that is alone adds them all at once. A cluster of several
  * nodes grows by itself only after a restore, and by one node at a time: it adds the first addable node, unless the
  * previous request is still open. */
-static void add_found(struct node *node)
+static void add_addable_nodes(struct node *node)
 {
     const struct growth *growth = &node->membership->growth;
     /* A node whose data may be outdated must not spread it to others. */
@@ -166,11 +166,11 @@ static void add_found(struct node *node)
 
     if (is_alone(node))
         add_together(node);
-    else if (growth->is_restored && !growth->is_adding)
+    else if (growth->is_growing_after_restore && !growth->is_adding)
         add_one(node, &node->options.members[at]);
 }
 
-/* Starts the probe of the listed node with index `at`. grow_found gets the answer. If the probe cannot be sent, no
+/* Starts the probe of the listed node with index `at`. grow_handle_probe gets the answer. If the probe cannot be sent, no
  * probe is pending afterwards. */
 static void probe_listed_node(struct node *node, uint32_t at)
 {
@@ -220,7 +220,7 @@ static void refuse_writes(struct node *node)
 /* Records node `id`, which has data of this cluster, as an unknown member if the member table lacks it. This node
  * then refuses requests (grow_rejection). is_probed says that a probe has found the node; otherwise it has only
  * called, which does not replace the record of a probe. */
-static void note_unknown_member(struct node *node, node_id id, bool is_probed)
+static void record_if_unknown_member(struct node *node, node_id id, bool is_probed)
 {
     struct growth *growth = &node->membership->growth;
     if (members_find(&node->membership->table, id) == NULL) {
@@ -273,7 +273,7 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
      * same id runs on a copy of this data directory, which leads to a dispute below. */
     bool is_copy = cluster_identity_is_same(theirs, ours) && id == node->options.id;
     if (cluster_identity_is_same(theirs, ours) && !is_copy) {
-        note_unknown_member(node, id, is_probed);
+        record_if_unknown_member(node, id, is_probed);
         return;
     }
 
@@ -286,7 +286,7 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
      * node: if a later probe finds that node blank, the dispute ends. */
     if (is_probed)
         (void)snprintf(growth->disputed_name, sizeof(growth->disputed_name), "%s", name);
-    growth->disputed_ms = node->now_ms;
+    growth->other_cluster_met_ms = node->now_ms;
 
     /* If an earlier probe has raised the alarm, it is saved on disk, and stays until it is cleared. Otherwise raise
      * it now, and stop accepting writes. */
@@ -307,11 +307,11 @@ void node_called(struct node *node, node_id from, const char *name, const struct
      * listed nodes would begin a new, empty cluster. Only a call from that member can warn them.
      *
      * So a node that is blank, or was until a moment ago, remembers a caller that it does not know. A blank node
-     * then begins no cluster (bootstrap.c). If the cluster has just begun, check_earlier_caller starts a dispute. */
+     * then begins no cluster (bootstrap.c). If the cluster has just begun, dispute_if_caller_is_foreign starts a dispute. */
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
-    bool is_new = members_is_blank(node) || has_just_started_blank;
-    if (is_new && !table_knows_name(&membership->table, name)) {
-        (void)snprintf(growth->caller, sizeof(growth->caller), "%s", name);
+    bool is_or_was_just_blank = members_is_blank(node) || has_just_started_blank;
+    if (is_or_was_just_blank && !table_knows_name(&membership->table, name)) {
+        (void)snprintf(growth->caller_name, sizeof(growth->caller_name), "%s", name);
         growth->caller_identity = *identity;
     }
 
@@ -328,8 +328,8 @@ static bool began_with_others(const struct node *node)
 }
 
 /* Begins a dispute if this node has created a new cluster with others, although a node of a different cluster has
- * called it as a member (growth->caller). Then clears that record. Called once this node is no longer blank. */
-static void check_earlier_caller(struct node *node)
+ * called it as a member (growth->caller_name). Then clears that record. Called once this node is no longer blank. */
+static void dispute_if_caller_is_foreign(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     bool is_of_other_cluster = !cluster_identity_is_same(&growth->caller_identity, node_identity(node));
@@ -337,10 +337,10 @@ static void check_earlier_caller(struct node *node)
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
                     "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
                     "a member: bring the data directories back, or see 'lethed restore'",
-                    growth->caller, cluster_identity_text(&growth->caller_identity).text);
+                    growth->caller_name, cluster_identity_text(&growth->caller_identity).text);
         refuse_writes(node);
     }
-    growth->caller[0] = 0;
+    growth->caller_name[0] = 0;
 }
 
 /* Handles `found`, the answer to the probe of the listed node `member`. Returns whether that node can be added. If
@@ -361,7 +361,7 @@ static bool handle_probe_answer(struct node *node, const struct node_member *mem
     /* Check that a blank node with the expected name has answered. */
     enum err err = probe_check(node, member->name, member->address, found, &why);
     if (err != OK) {
-        note_obstacle(node, why.text);
+        report_obstacle(node, why.text);
 
         /* If the expected node has answered but has data, then this node may be the one with the wrong data
          * directory. */
@@ -379,7 +379,7 @@ static bool handle_probe_answer(struct node *node, const struct node_member *mem
     if (!found->accepts) {
         (void)why_set(&why, ERR_CONFLICT, "'cluster.members' of node %s does not name node %s", member->name,
                       node->options.name);
-        note_obstacle(node, why.text);
+        report_obstacle(node, why.text);
         return false;
     }
     return true;
@@ -398,8 +398,8 @@ static void finish_round(struct node *node)
 
     /* An operator may have restored this node by mistake, while the original cluster still runs. As long as this node
      * is unused, it exits when an original node calls. Once it has added a node, it stops the original nodes instead.
-     * So add none during the wait after startup (until may_serve), which gives them time to call. */
-    if (node->membership->restored.is_unused && !growth->may_serve)
+     * So add none during the wait after startup (until is_startup_wait_over), which gives them time to call. */
+    if (node->membership->restored.is_unused && !growth->is_startup_wait_over)
         return;
 
     /* Only a blank node is addable. If all missing nodes are, none has another cluster's data, and any dispute is
@@ -408,12 +408,12 @@ static void finish_round(struct node *node)
         end_dispute(node);
 
     /* Normally all missing nodes must be addable. A restored node adds those that are. */
-    bool may_add_some = growth->is_restored && !atomic_load(&node->is_disputed);
+    bool may_add_some = growth->is_growing_after_restore && !atomic_load(&node->is_disputed);
     if (growth->are_all_addable || may_add_some)
-        add_found(node);
+        add_addable_nodes(node);
 }
 
-bool grow_found(struct node *node, uint64_t number, const struct node_found *found)
+bool grow_handle_probe(struct node *node, uint64_t number, const struct node_found *found)
 {
     struct growth *growth = &node->membership->growth;
     if (growth->probe_number == 0 || growth->probe_number != number)
@@ -439,7 +439,7 @@ static bool start_round(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     uint32_t first_index = next_missing(node, 0);
-    bool may_grow = is_alone(node) || growth->is_restored;
+    bool may_grow = is_alone(node) || growth->is_growing_after_restore;
     bool is_any_missing = first_index < node->options.members_count;
     if (!may_grow || !is_any_missing)
         return false;
@@ -455,9 +455,9 @@ static bool start_round(struct node *node)
 enum err grow_rejection(const struct node *node)
 {
     const struct growth *growth = &node->membership->growth;
-    if (growth->is_outdated)
+    if (growth->seems_old_directory)
         return ERR_OLD_DIRECTORY;
-    bool is_in_doubt = !growth->may_serve || growth->unknown_member.id != 0;
+    bool is_in_doubt = !growth->is_startup_wait_over || growth->unknown_member.id != 0;
     return is_in_doubt ? ERR_STARTING : OK;
 }
 
@@ -473,7 +473,7 @@ static bool detect_old_directory(struct node *node)
     /* Forget the unknown member if it no longer proves anything: the table lists it by now, or it is known only from
      * calls and those have stopped, or the cluster has other members, which could have added it. */
     bool is_member = members_find(&node->membership->table, unknown_member->id) != NULL;
-    bool has_stopped_calling = !unknown_member->is_probed && node->now_ms - unknown_member->met_ms >= CALL_MS;
+    bool has_stopped_calling = !unknown_member->is_probed && node->now_ms - unknown_member->met_ms >= CALL_VALID_MS;
     if (is_member || has_stopped_calling || !is_alone(node)) {
         *unknown_member = (struct unknown_member){0};
         return false;
@@ -502,7 +502,7 @@ static bool detect_old_directory(struct node *node)
                    "is from a time before that",
                    (unsigned)unknown_member->id);
     if (unknown_member->is_probed) {
-        rejection_set_outdated(node, text);
+        rejection_set_old_directory(node, text);
     } else {
         log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
                   "another node says that the data directory is an older copy, and this node refuses all requests "
@@ -527,19 +527,19 @@ static void end_obsolete_dispute(struct node *node)
 {
     /* A dispute that only a call has begun ends when the calls stop. If a probe has begun it, its alarm is saved on
      * disk, and alarm_end does nothing. */
-    if (node->now_ms - node->membership->growth.disputed_ms >= CALL_MS)
+    if (node->now_ms - node->membership->growth.other_cluster_met_ms >= CALL_VALID_MS)
         alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
     match_dispute_to_alarm(node);
 
     /* The dispute also ends if an operator has shown that this node's data is the right one. Either the operator has
      * added nodes to what began as a single node, or has configured this node not to listen for peers. */
     bool has_grown = !is_alone(node) && !began_with_others(node);
-    bool runs_alone = node->options.listen[0] == 0;
-    if (atomic_load(&node->is_disputed) && (has_grown || runs_alone))
+    bool has_no_peer_port = node->options.listen[0] == 0;
+    if (atomic_load(&node->is_disputed) && (has_grown || has_no_peer_port))
         end_dispute(node);
 }
 
-/* Called at each tick of the wait after startup. Starts the first round, and sets may_serve when the listed nodes were
+/* Called at each tick of the wait after startup. Starts the first round, and sets is_startup_wait_over when the listed nodes were
  * probed and unknown members have had time to call, or as soon as all other members have accepted this node. */
 static void advance_startup_wait(struct node *node)
 {
@@ -548,8 +548,8 @@ static void advance_startup_wait(struct node *node)
     if (!growth->has_probed_all)
         awaits_probe = start_round(node);
 
-    bool has_waited_for_calls = node->now_ms - node->membership->started_ms >= LISTEN_MS;
-    growth->may_serve = (!awaits_probe && has_waited_for_calls) || is_accepted_by_all(node);
+    bool has_waited_for_calls = node->now_ms - node->membership->started_ms >= STARTUP_WAIT_MS;
+    growth->is_startup_wait_over = (!awaits_probe && has_waited_for_calls) || is_accepted_by_all(node);
 }
 
 void grow_tick(struct node *node)
@@ -557,19 +557,19 @@ void grow_tick(struct node *node)
     struct growth *growth = &node->membership->growth;
     end_obsolete_dispute(node);
 
-    /* growth->caller names a node with data that called this node around its first start (node_called). Once this node
+    /* growth->caller_name names a node with data that called this node around its first start (node_called). Once this node
      * belongs to a cluster, start a dispute if the caller belongs to another one. */
-    if (growth->caller[0] != 0 && !members_is_blank(node))
-        check_earlier_caller(node);
+    if (growth->caller_name[0] != 0 && !members_is_blank(node))
+        dispute_if_caller_is_foreign(node);
 
-    /* An unknown member suggests that this node runs on an old copy of its data directory. While is_outdated is set,
+    /* An unknown member suggests that this node runs on an old copy of its data directory. While seems_old_directory is set,
      * rejection_update below makes the node refuse all requests. */
     if (growth->unknown_member.id != 0)
-        growth->is_outdated = detect_old_directory(node);
+        growth->seems_old_directory = detect_old_directory(node);
     else
-        growth->is_outdated = false;
+        growth->seems_old_directory = false;
 
-    if (!growth->may_serve)
+    if (!growth->is_startup_wait_over)
         advance_startup_wait(node);
 
     rejection_update(node);
@@ -580,12 +580,12 @@ void grow_tick(struct node *node)
 static void end_growth_after_restore(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
-    if (!growth->is_restored || is_alone(node) || grow_count_missing(node) > 0)
+    if (!growth->is_growing_after_restore || is_alone(node) || grow_count_missing(node) > 0)
         return;
 
     /* The stored identity of the old cluster marks this node as restored (bootstrap_boot). An empty value removes
      * it. */
-    growth->is_restored = false;
+    growth->is_growing_after_restore = false;
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_PREDECESSOR, BYTES_NONE);
     disk_want_sync(node);
 }

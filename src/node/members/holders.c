@@ -29,16 +29,16 @@ static struct members_place place_of(const struct node *node, slot_id slot)
 static bool place_lists_replacement(const struct members *table, const struct members_row *row,
                                     const struct members_place *place)
 {
-    uint32_t count = 0;
+    uint32_t same_name_count = 0;
     bool is_placed = false;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *other = &table->rows[i];
         if (members_is_live(other) && strcmp(other->name, row->name) == 0) {
-            count++;
+            same_name_count++;
             is_placed |= members_has(place, other->id);
         }
     }
-    return count > 1 && is_placed;
+    return same_name_count > 1 && is_placed;
 }
 
 bool members_may_be_former_replica(const struct group *group, node_id id)

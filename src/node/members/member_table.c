@@ -301,7 +301,7 @@ void table_update_peers(struct node *node)
         /* While this node was blank, the peer may have refused it for having a new data directory. Once this node
          * has joined the cluster, that refusal is obsolete. */
         if (!members_is_blank(node))
-            notes[count].rejects_directory = false;
+            notes[count].refuses_our_directory = false;
         copy_row_to_peer(node, row, &peers[count]);
         count++;
     }
@@ -348,7 +348,7 @@ static enum err check_feature_level(const struct node *node, const struct member
 
 /* If this node is the only member, sets its name in the table to the configured name. So an operator can rename a
  * single node. */
-static void rename_self(const struct node *node, struct members *table)
+static void rename_self_if_alone(const struct node *node, struct members *table)
 {
     struct members_row *self = members_find(table, node->options.id);
     if (members_is_live(self) && table_count_live(table) == 1)
@@ -371,7 +371,7 @@ static enum err check_name(const struct node *node, const struct members *table,
 void table_set(struct node *node, struct members *table)
 {
     assert(table_count_live(table) > 0);
-    rename_self(node, table);
+    rename_self_if_alone(node, table);
     members_done(&node->membership->table);
     node->membership->table = *table;
     *table = (struct members){0};
@@ -422,7 +422,7 @@ void table_adopt(struct node *node, struct members *table)
 
 /* Whether the table should be read again from slot 0's state, because entries were applied since the last read.
  * False while that state is incomplete, as when the leader is replacing it by a copy. */
-static bool may_have_changed(const struct node *node)
+static bool should_reread_table(const struct node *node)
 {
     const struct membership *membership = node->membership;
     const struct group *group = &node->groups[0];
@@ -433,7 +433,7 @@ static bool may_have_changed(const struct node *node)
 /* Reads the stored table and discards it. That brings it into the store's cache, so that table_refresh can then read it
  * without blocking the event loop on the disk. Errors are ignored, because table_refresh gets them too. Thread: the
  * loop or a read thread (see reads_pass) */
-static void read_table_ahead(struct node *node, slot_id slot, uint64_t arg)
+static void prefetch_table(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;
     struct store_value value;
@@ -446,7 +446,7 @@ static void read_table_ahead(struct node *node, slot_id slot, uint64_t arg)
 
 void table_refresh(struct node *node)
 {
-    if (!may_have_changed(node))
+    if (!should_reread_table(node))
         return;
 
     node->membership->has_read_table = true;
@@ -465,12 +465,12 @@ void table_refresh(struct node *node)
 void table_tick(struct node *node)
 {
     struct membership *membership = node->membership;
-    if (!may_have_changed(node))
+    if (!should_reread_table(node))
         return;
 
     /* Except for the first read, wait until the table is in the cache. reads_pass returns false meanwhile. */
     bool is_first_read = !membership->has_read_table;
-    if (is_first_read || reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, /* arg */ 0))
+    if (is_first_read || reads_pass(&membership->table_gate, &node->groups[0], prefetch_table, /* arg */ 0))
         table_refresh(node);
 }
 
@@ -500,11 +500,11 @@ enum err table_boot(struct node *node, struct why *why)
         return why_set(why, ERR_CORRUPT, "the stored member table is invalid: %s", flaw);
 
     /* Normally this node has the same name in the table and in its options. If the stored name is gone from
-     * 'cluster.members', the operator has renamed the node. rename_self accepts that in a cluster of one. Any other
+     * 'cluster.members', the operator has renamed the node. rename_self_if_alone accepts that in a cluster of one. Any other
      * difference means that the data directory is another node's, so check_name refuses it. */
     const struct members_row *self = members_find(table, node->options.id);
     if (self != NULL && !options_have_name(node, self->name))
-        rename_self(node, table);
+        rename_self_if_alone(node, table);
 
     err = check_name(node, table, why);
     if (err != OK)

@@ -45,13 +45,13 @@ void members_start(struct node *node)
         members_config_changed(&node->groups[i]);
 
     /* If this node is a slot's only voter, it can serve without any other node. But its data directory may be an old
-     * copy from before the cluster grew. So it first gives other nodes time to connect, and grow.c sets may_serve
+     * copy from before the cluster grew. So it first gives other nodes time to connect, and grow.c sets is_startup_wait_over
      * afterwards. The wait is pointless if every slot needs other voters, or if this node does not listen for peers. */
     bool could_serve_old_data = false;
     for (uint32_t i = 0; i < node->groups_count; i++)
         could_serve_old_data |= group_is_only_voter(&node->groups[i]);
     bool must_wait_for_peers = could_serve_old_data && node->options.listen[0] != '\0';
-    node->membership->growth.may_serve = !must_wait_for_peers;
+    node->membership->growth.is_startup_wait_over = !must_wait_for_peers;
 
     /* Decide whether this node refuses requests for now, and whether it must first look for its old cluster because
      * it was restored from a backup. Tell the operator if it replaces a member that has lost its disk. */
@@ -84,18 +84,18 @@ void members_tick(struct node *node)
 
 /* Records for the metrics since when an operation has been stuck: slots are moving, but the number of settled slots
  * is the same as a second ago. Only the leader of slot 0 knows that number. */
-static void note_stuck_operation(struct node *node)
+static void track_stuck_operation(struct node *node)
 {
     struct membership *membership = node->membership;
     uint32_t settled_count = announce_count_settled(node);
     bool is_moving = settled_count < node->groups_count && members_may_move(&membership->table);
-    bool is_stuck = is_moving && settled_count == membership->settled_count;
+    bool is_stuck = is_moving && settled_count == membership->previous_settled_count;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
     /* The metrics show "moving" as the cause of the delay. owed_set keeps the time of the first call with a cause, and
      * forgets it when the cause is NULL. */
-    owed_set(&membership->operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
-    membership->settled_count = settled_count;
+    owed_set(&membership->stuck_operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
+    membership->previous_settled_count = settled_count;
 }
 
 void members_get_overdue(const struct node *node, struct node_metrics *ret)
@@ -110,24 +110,24 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
         const struct slot_membership *slot = &membership->slots[i];
 
         /* An operation counts as a job in the metrics. Offer its delay for each slot that is not settled. It has a
-         * delay only while note_stuck_operation finds it stuck. Of all delays that are offered for one kind of work,
+         * delay only while track_stuck_operation finds it stuck. Of all delays that are offered for one kind of work,
          * *ret keeps the longest. */
         if (slot->settled_revision != membership->table.revision)
-            overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
+            overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->stuck_operation, node->now_ms);
 
         /* Report by how much the erasure (purge) of a stale replica is late. The value is
          * negative while there is still time. */
         bool is_stale = slot->stale.blocked_by != NULL; /* the cause of the delay, set by removal_each_second */
         if (is_stale) {
-            int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;
-            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, due_for_ms, slot->stale.blocked_by);
+            int64_t late_by_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;
+            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, late_by_ms, slot->stale.blocked_by);
         }
     }
 }
 
 void members_each_second(struct node *node)
 {
-    note_stuck_operation(node);
+    track_stuck_operation(node);
     balance_each_second(node);
     change_each_second(node);
     grow_each_second(node);

@@ -297,7 +297,7 @@ static bool move_by_chain(struct planner *planner, uint32_t first)
 
 /* Step 4: moves one slot away from a node with the most slots, to a node with at least two fewer. Nodes with a
  * handicap take no part. Returns false if the load is even, or if zones forbid every move. */
-static bool move_to_emptiest(struct planner *planner)
+static bool move_from_fullest(struct planner *planner)
 {
     const struct holder *from = NULL, *to = NULL;
     for (const struct holder *holder = planner->holders; holder < planner->holders + planner->holders_count; holder++) {
@@ -393,7 +393,7 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
 
     /* Step 4. Move slots until the load is even. The limit of the loop only guarantees that it ends. */
     for (uint32_t i = 0; i < slot_count * planner.replicas_wanted; i++)
-        if (!move_to_emptiest(&planner))
+        if (!move_from_fullest(&planner))
             break;
 
     for (uint32_t i = 0; i < slot_count; i++)

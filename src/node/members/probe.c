@@ -90,7 +90,7 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     node->world.wake(node->world.arg); /* the loop's next turn sends the result */
 
     /* grow.c and replace.c each handle the answer, and return true, if they have sent the probe. */
-    if (grow_found(node, number, found) || replace_handle_probe(node, number, found))
+    if (grow_handle_probe(node, number, found) || replace_handle_probe(node, number, found))
         return;
 
     /* Otherwise the probe was for a call. `call` is NULL if it has ended meanwhile, for example by a timeout.

@@ -52,9 +52,9 @@ static bool report_if_superseded(struct node *node)
     }
 
     /* Other files set the text for /readyz too, so clear it only if this function has set it. */
-    if (is_superseded || /* at the last call */ node->membership->is_superseded)
+    if (is_superseded || node->membership->has_superseded_notice)
         members_set_notice(node, text);
-    node->membership->is_superseded = is_superseded;
+    node->membership->has_superseded_notice = is_superseded;
     return is_superseded;
 }
 
@@ -85,7 +85,7 @@ static bool slot_lacks_majority(const struct group *group)
 }
 
 /* Whether the slot makes this node unready because of its leader: this node knows none, but another node may, and
- * would serve clients better. Also records in led_ms when this node last knew a leader. */
+ * would serve clients better. Also records in leader_known_ms when this node last knew a leader. */
 static bool may_have_missed_leader(struct group *group)
 {
     const struct node *node = group->node;
@@ -95,16 +95,16 @@ static bool may_have_missed_leader(struct group *group)
      * announces the leaders of all slots (reported_leader). */
     bool knows_leader = group->holds ? group->leader != 0 : node_peer_is_up(node, group->reported_leader);
     if (knows_leader) {
-        slot->led_ms = node->now_ms;
+        slot->leader_known_ms = node->now_ms;
         return false;
     }
 
     /* If this node has known no leader since its start, or is cut off from most nodes, the others may well have one. */
-    if (slot->led_ms == 0 || is_cut_off(node))
+    if (slot->leader_known_ms == 0 || is_cut_off(node))
         return true;
 
     /* An election may still be running, which affects all nodes alike. */
-    if (node->now_ms - slot->led_ms <= ELECTION_TICKS * node->options.tick_ms)
+    if (node->now_ms - slot->leader_known_ms <= ELECTION_TICKS * node->options.tick_ms)
         return false;
 
     /* If most voters are up, they have probably elected a leader. Otherwise there is none to miss. */
@@ -144,8 +144,8 @@ static bool is_needed_here(const struct group *group)
 }
 
 /* Whether the slot keeps this node from being ready, because its replica here is missing, incomplete or older than
- * max_ticks. */
-static bool is_behind(const struct group *group, uint64_t max_ticks)
+ * max_age_ticks. */
+static bool is_behind(const struct group *group, uint64_t max_age_ticks)
 {
     const struct node *node = group->node;
     bool has_ever_caught_up = node->membership->has_ever_caught_up; /* at any time since this node started */
@@ -168,23 +168,23 @@ static bool is_behind(const struct group *group, uint64_t max_ticks)
         return true;
 
     /* If the slot has no majority, nothing is committed. Its replicas then grow old on all nodes alike. */
-    bool is_like_others = has_ever_caught_up && slot_lacks_majority(group);
-    return status.stale_ticks > max_ticks && !is_like_others;
+    bool is_old_on_all_nodes = has_ever_caught_up && slot_lacks_majority(group);
+    return status.stale_ticks > max_age_ticks && !is_old_on_all_nodes;
 }
 
 struct node_readiness members_readiness(struct node *node)
 {
     struct membership *membership = node->membership;
 
-    /* max_ticks is the highest acceptable age of a replica. A node that was up to date at the last tick gets the
+    /* max_age_ticks is the highest acceptable age of a replica. A node that was up to date at the last tick gets the
      * higher limit, STALE_TICKS, so that the result does not change back and forth. */
-    uint64_t max_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
+    uint64_t max_age_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
 
     /* A node that is being replaced (superseded) is not a full member either, so it is reported as joining. */
     struct node_readiness ret = {.is_joining = report_if_superseded(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         ret.slots_unled += may_have_missed_leader(&node->groups[slot]);
-        if (is_behind(&node->groups[slot], max_ticks)) {
+        if (is_behind(&node->groups[slot], max_age_ticks)) {
             if (ret.slots_behind == 0)
                 ret.first_behind = slot;
             ret.slots_behind++;

@@ -67,9 +67,9 @@ static bool is_complete(const struct group *group, const struct raft_status *sta
         return false;
 
     /* The leader knows the peer's applied index only from the peer's last packet. In a busy slot, that number is behind
-     * even if the peer keeps up. So expect only what the leader had applied two seconds ago (applied[2]). If that is
+     * even if the peer keeps up. So expect only what the leader had applied two seconds ago (applied_seconds_ago[2]). If that is
      * not known yet (0), expect all committed entries. */
-    raft_index applied_before = membership_of(group)->applied[2];
+    raft_index applied_before = membership_of(group)->applied_seconds_ago[2];
     raft_index expected = applied_before == 0 ? status->commit : applied_before;
     bool has_stored = peer->match + MOVE_LAG_MAX >= status->last.index;
     bool has_applied = peer->applied + MOVE_LAG_MAX >= expected;
@@ -96,14 +96,14 @@ static bool is_same_config(const struct raft_config *config, const struct raft_c
 }
 
 /* Whether the node is in the slot's configuration already, or is up and so can be added to it. */
-static bool is_reachable(const struct group *group, const struct raft_config *config, node_id id)
+static bool is_in_config_or_up(const struct group *group, const struct raft_config *config, node_id id)
 {
     return wire_ids_have(config->voters, config->voters_count, id) ||
            wire_ids_have(config->learners, config->learners_count, id) || node_peer_is_up(group->node, id);
 }
 
 /* Whether the slot counts against MOVES_MAX: a learner in the configuration `target` is up. */
-static bool is_moving(const struct group *group, const struct raft_config *target)
+static bool is_any_learner_up(const struct group *group, const struct raft_config *target)
 {
     for (uint8_t i = 0; i < target->learners_count; i++)
         if (node_peer_is_up(group->node, target->learners[i]))
@@ -154,7 +154,7 @@ static uint32_t make_learner_config(const struct group *group, const struct raft
             continue;
 
         unready_count += !may_become_voter(group, status, id);
-        if (is_reachable(group, config, id))
+        if (is_in_config_or_up(group, config, id))
             add_id(ret->learners, &ret->learners_count, id);
     }
     return unready_count;
@@ -178,14 +178,14 @@ static void make_final_config(const struct raft_status *status, const struct mem
 
 struct config_step {
     struct raft_config config; /* the configuration to propose */
-    bool is_move;              /* a node is being brought up to date */
-    bool begins_move;          /* this step adds a learner */
+    bool has_learner_up;       /* a node is being brought up to date */
+    bool adds_learner;         /* this step adds a learner */
 };
 
 /* Computes the configuration that the slot's leader should propose next, in ret->config. Returns false if no change
- * is needed or possible now. Always sets ret->is_move and ret->begins_move, with which the caller limits the number
+ * is needed or possible now. Always sets ret->has_learner_up and ret->adds_learner, with which the caller limits the number
  * of slots that move at a time. */
-static bool next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
+static bool plan_next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
 {
     assert(!status->config_pending);              /* one change at a time */
     assert(status->config.voters_old_count == 0); /* not a joint configuration */
@@ -195,8 +195,9 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     /* Step 1: the nodes that should become voters must first be learners. */
     struct raft_config target;
     uint32_t unready_count = make_learner_config(group, status, &target);
-    *ret = (struct config_step){
-        .config = target, .is_move = is_moving(group, &target), .begins_move = has_new_learner(config, &target)};
+    *ret = (struct config_step){.config = target,
+                                .has_learner_up = is_any_learner_up(group, &target),
+                                .adds_learner = has_new_learner(config, &target)};
     if (!is_same_config(config, &target))
         return true;
 
@@ -249,11 +250,11 @@ static void assert_is_safe(const struct group *group, const struct raft_status *
 static void propose_next_config(struct group *group, const struct raft_status *status, uint32_t *moves_count)
 {
     struct config_step step;
-    bool has_step = next_step(group, status, &step);
+    bool has_step = plan_next_step(group, status, &step);
 
     /* The limit only keeps new moves from beginning. A move that has begun always continues. */
-    if (step.is_move) {
-        if (step.begins_move && *moves_count >= MOVES_MAX)
+    if (step.has_learner_up) {
+        if (step.adds_learner && *moves_count >= MOVES_MAX)
             return;
         (*moves_count)++;
     }
@@ -316,12 +317,12 @@ static void update_reliance(struct group *group, const struct raft_status *statu
 }
 
 /* Shifts the slot's record of its applied index now, 1 s ago and 2 s ago, for is_complete. Called once a second. */
-static void note_applied(struct group *group)
+static void record_applied_index(struct group *group)
 {
     struct slot_membership *slot = membership_of(group);
-    slot->applied[2] = slot->applied[1];
-    slot->applied[1] = slot->applied[0];
-    slot->applied[0] = group->applied;
+    slot->applied_seconds_ago[2] = slot->applied_seconds_ago[1];
+    slot->applied_seconds_ago[1] = slot->applied_seconds_ago[0];
+    slot->applied_seconds_ago[0] = group->applied;
 }
 
 void reconfigure_each_second(struct node *node)
@@ -334,7 +335,7 @@ void reconfigure_each_second(struct node *node)
     uint32_t moves_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        note_applied(group); /* is_complete needs the applied indexes of the last seconds */
+        record_applied_index(group); /* is_complete needs the applied indexes of the last seconds */
         if (group->role != RAFT_LEADER)
             continue;
 

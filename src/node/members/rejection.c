@@ -43,7 +43,7 @@ static enum err find_rejection(const struct node *node)
 
     /* A peer knows this node with another data directory. */
     for (uint32_t i = 0; i < node->peers_count; i++)
-        if (membership->notes[i].rejects_directory)
+        if (membership->notes[i].refuses_our_directory)
             return ERR_NEW_DIRECTORY;
 
     /* A node that seems to be the only member may have an old directory, from before its cluster grew. grow.c checks
@@ -101,22 +101,22 @@ void rejection_set_removed(struct node *node, const char *detail)
 
 /* Called when a peer refuses this node, because it knows the node's name with another data directory. If this node
  * is blank, it is a member that has lost its disk, and it rejects all requests until the cluster has replaced it. */
-static void note_new_directory(struct node *node, struct peer *peer)
+static void handle_our_directory_refused(struct node *node, struct peer *peer)
 {
     struct peer_notes *notes = notes_of(node, peer);
 
     /* Keep the peer's explanation, which the operator sees while this node rejects requests. */
-    (void)snprintf(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, "%s", peer->refusal);
+    (void)snprintf(node->membership->directory_refusal_text, NODE_NOTICE_MAX_BYTES, "%s", peer->refusal);
 
     /* Nothing changes if this peer has refused before. Only a blank node can be one that has lost its disk. */
-    if (notes->rejects_directory || !members_is_blank(node))
+    if (notes->refuses_our_directory || !members_is_blank(node))
         return;
 
     /* Warn only at the first rejection. ERR_STARTING does not count: it only marks the wait after startup. */
-    notes->rejects_directory = true;
-    bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
+    notes->refuses_our_directory = true;
+    bool was_rejecting = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
     rejection_update(node);
-    if (!was_rejected) {
+    if (!was_rejecting) {
         log_warn("node",
                  "the cluster knows this node with another data directory: the node refuses all requests until it is "
                  "replaced",
@@ -124,7 +124,7 @@ static void note_new_directory(struct node *node, struct peer *peer)
     }
 }
 
-void rejection_set_outdated(struct node *node, const char *detail)
+void rejection_set_old_directory(struct node *node, const char *detail)
 {
     if (!node->membership->has_old_directory && !node->membership->is_removed) {
         set_old_directory(node, detail);
@@ -135,7 +135,7 @@ void rejection_set_outdated(struct node *node, const char *detail)
 void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text)
 {
     /* replace.c probes a peer after a failed handshake, because that peer may have lost its disk. */
-    notes_of(node, peer)->was_refused = true;
+    notes_of(node, peer)->needs_probe = true;
 
     /* The error describes the node that was refused. If that is the peer, only note whether it came with a new
      * directory. If it is this node (is_by_peer), the error may mean that this node must refuse all requests. */
@@ -144,9 +144,9 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
     else if (err == ERR_REMOVED)
         rejection_set_removed(node, text);
     else if (err == ERR_NEW_DIRECTORY)
-        note_new_directory(node, peer);
+        handle_our_directory_refused(node, peer);
     else if (err == ERR_OLD_DIRECTORY)
-        rejection_set_outdated(node, text);
+        rejection_set_old_directory(node, text);
 }
 
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
@@ -156,12 +156,12 @@ void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
     /* The handshake has succeeded, so the earlier refusals, by either side, no longer count. */
     struct peer_notes *notes = notes_of(node, peer);
     notes->is_blank = is_blank;
-    notes->was_refused = notes->has_new_directory = false;
+    notes->needs_probe = notes->has_new_directory = false;
 
     /* If the peer had refused this node's data directory, this node has been rejecting requests. That reason is
      * gone. */
-    if (notes->rejects_directory) {
-        notes->rejects_directory = false;
+    if (notes->refuses_our_directory) {
+        notes->refuses_our_directory = false;
         rejection_update(node);
     }
     announce_peer_up(node, peer); /* schedules sending the member table to the peer */
@@ -245,12 +245,12 @@ static bool votes_in_slot_0(const struct node *node, node_id id)
  * The exception is a node that has just been added, and whose incarnation the table has not recorded yet. Any data
  * directory can still connect under its id. Two members could thus each talk to a different one, and that id could
  * vote twice. So its packets are dropped, unless they may be needed to commit the table with its incarnation. */
-static bool accepts_peer(const struct node *node, node_id peer)
+static bool accepts_packets_from(const struct node *node, node_id peer)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *row = members_find(table, peer);
-    bool has_stored_table = table->revision != 0;
-    bool is_unrecorded = has_stored_table && row != NULL && row->incarnation == 0;
+    bool has_table_ever_changed = table->revision != 0;
+    bool is_unrecorded = has_table_ever_changed && row != NULL && row->incarnation == 0;
     if (!is_unrecorded)
         return true;
 
@@ -268,7 +268,7 @@ bool members_accept(const struct group *group, const struct raft_packet *packet)
     bool is_in_cluster = !members_is_blank(node);
     if (!is_in_cluster || node_rejection(node) != OK)
         return false;
-    return accepts_peer(node, packet->from) && removal_accepts_packets(group);
+    return accepts_packets_from(node, packet->from) && removal_accepts_packets(group);
 }
 
 bool members_may_tick(const struct group *group)

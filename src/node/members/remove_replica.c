@@ -44,10 +44,10 @@
 #include "wire/config.h"
 
 enum {
-    ASK_MS = 3000,         /* interval at which a slot's leader is asked */
-    ASK_TIMEOUT_MS = 2000, /* time for the leader to answer */
-    ASKING_MAX = 8,        /* open questions of this node */
-    STALE_MS = 30000       /* see is_stale */
+    ASK_EVERY_MS = 3000,    /* interval at which a slot's leader is asked */
+    ASK_TIMEOUT_MS = 2000,  /* time for the leader to answer */
+    OPEN_QUESTIONS_MAX = 8, /* open questions of this node */
+    STALE_MS = 30000        /* see is_stale */
 };
 
 /* Whether the member table assigns the slot only to other nodes, although this node stays in the cluster. */
@@ -56,8 +56,8 @@ static bool is_placed_elsewhere(const struct group *group)
     const struct node *node = group->node;
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
-    bool has_stored_table = table->revision > 0;
-    bool is_place_known = has_stored_table && group->place.count > 0;
+    bool has_table_ever_changed = table->revision > 0;
+    bool is_place_known = has_table_ever_changed && group->place.count > 0;
     if (!is_place_known || !members_is_live(self))
         return false;
     return !members_has(&group->place, node->options.id);
@@ -95,9 +95,9 @@ struct question {
 };
 
 /* Whether the leader's answer, which replica_answer_has_left has written, confirms that the replica may be removed.
- * An answer based on another revision of the member table, older or newer, is no confirmation. Sets *ret_commit to
+ * An answer based on another revision of the member table, older or newer, is no confirmation. Sets *ret_leader_commit to
  * the leader's last committed entry. */
-static bool is_confirmed(const struct group *group, const struct node_call *call, struct raft_pos *ret_commit)
+static bool is_confirmed(const struct group *group, const struct node_call *call, struct raft_pos *ret_leader_commit)
 {
     if (call->err != OK || call->answer == NULL)
         return false;
@@ -105,26 +105,26 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
     struct reader reader = reader_of(blob_bytes(call->answer));
     uint64_t revision = reader_le64(&reader);
     raft_index config_index = reader_le64(&reader);
-    ret_commit->term = reader_le64(&reader);
-    ret_commit->index = reader_le64(&reader);
+    ret_leader_commit->term = reader_le64(&reader);
+    ret_leader_commit->index = reader_le64(&reader);
     if (!reader_is_done(&reader) || revision != group->node->membership->table.revision)
         return false;
 
     /* The configuration without this node must be committed. */
-    if (ret_commit->index < config_index)
+    if (ret_leader_commit->index < config_index)
         return false;
 
     /* If this replica knows more than the leader did, it may have been added back meanwhile. */
     struct raft_status status;
     raft_status(group->raft, &status);
-    if (ret_commit->index < status.commit)
+    if (ret_leader_commit->index < status.commit)
         return false;
 
     /* The leader's committed entry must be at least as recent as the end of this replica's log. Compare them as in a
      * Raft election: the term first, then the index. */
-    if (ret_commit->term != status.last.term)
-        return ret_commit->term > status.last.term;
-    return ret_commit->index >= status.last.index;
+    if (ret_leader_commit->term != status.last.term)
+        return ret_leader_commit->term > status.last.term;
+    return ret_leader_commit->index >= status.last.index;
 }
 
 /* Acts on the leader's answer. The first confirmation starts a wait of leave_delay_ms. A confirmation after that wait
@@ -151,7 +151,7 @@ static void handle_answer(struct group *group, const struct node_call *call)
         slot->confirmed_ms = node->now_ms;
     } else if (node->now_ms - slot->confirmed_ms >= node->options.leave_delay_ms) {
         set_removal(group, REMOVAL_DUE);
-        slot->commit = commit;
+        slot->leader_commit = commit;
     }
 }
 
@@ -161,9 +161,9 @@ static void on_question_done(struct node_call *call, void *arg)
     struct question *question = arg;
     struct group *group = question->group;
     assert(membership_of(group)->is_asking);
-    assert(group->node->membership->questions_count > 0);
+    assert(group->node->membership->open_questions_count > 0);
     membership_of(group)->is_asking = false;
-    group->node->membership->questions_count--;
+    group->node->membership->open_questions_count--;
     handle_answer(group, call);
     blob_unref(call->answer);
     free(question);
@@ -192,7 +192,7 @@ static void ask_leader(struct group *group)
 
     membership_of(group)->is_asking = true;
     membership_of(group)->asked_ms = node->now_ms;
-    node->membership->questions_count++;
+    node->membership->open_questions_count++;
     waiter_open(node, call);
     if (!forward_call(group, call, to))
         waiter_finish(node, call, ERR_CLOSED, NULL);
@@ -302,7 +302,7 @@ static void on_removed(struct group *group, enum err err, const char *text)
  * vote for any. So the empty log begins at the leader's commit position, which is at least as recent as the old log. */
 static void reset_log(struct group *group, const struct raft_status *status, struct store_batch *batch)
 {
-    struct raft_pos leader_commit = membership_of(group)->commit;
+    struct raft_pos leader_commit = membership_of(group)->leader_commit;
 
     /* A leader has committed at least its own first entry, so only a faulty one sends the index 0. A test build then
      * aborts. Any other build keeps the log and the hard state as they are. */
@@ -406,8 +406,8 @@ void removal_each_second(struct node *node)
         }
 
         /* Until then, keep asking the leader. */
-        bool is_time_to_ask = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_MS;
-        bool may_ask = !slot->is_asking && node->membership->questions_count < ASKING_MAX;
+        bool is_time_to_ask = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_EVERY_MS;
+        bool may_ask = !slot->is_asking && node->membership->open_questions_count < OPEN_QUESTIONS_MAX;
         if (slot->removal != REMOVAL_DUE && is_time_to_ask && may_ask)
             ask_leader(group);
     }

@@ -72,7 +72,7 @@ static uint32_t count_recent_replacements(const struct node *node, const char *n
 
 /* Whether the last operation may have interrupted an earlier one, whose slots were still moving. The state of the
  * earlier operation is not enough to tell: a cancelled one stays cancelled after its slots have moved back. */
-static bool has_interrupted_earlier(const struct node *node)
+static bool may_have_interrupted_earlier(const struct node *node)
 {
     const struct members *table = &node->membership->table;
     if (table->earlier_count == 0 || table->earlier[table->earlier_count - 1].state == MEMBERS_OPERATION_DONE)
@@ -96,7 +96,7 @@ static const char *find_blocking_replacement(const struct node *node, const char
     const char *other = name_being_replaced(&node->membership->table);
     if (other == NULL || strcmp(other, name) == 0)
         return NULL;
-    return has_interrupted_earlier(node) ? NULL : other;
+    return may_have_interrupted_earlier(node) ? NULL : other;
 }
 
 /* Checks that every slot has a leader that is up. A replacement changes the Raft configurations of slots, which takes
@@ -208,10 +208,11 @@ static void propose_replacement(struct node *node, const struct members_row *row
 bool replace_handle_probe(struct node *node, uint64_t probe_number, const struct node_found *found)
 {
     struct membership *membership = node->membership;
-    bool is_probe_of_suspect = membership->suspect_probe != 0 && membership->suspect_probe == probe_number;
+    bool is_probe_of_suspect =
+        membership->suspect_probe_number != 0 && membership->suspect_probe_number == probe_number;
     if (!is_probe_of_suspect)
         return false;
-    membership->suspect_probe = 0;
+    membership->suspect_probe_number = 0;
 
     /* Only the leader of slot 0 can replace the member, and only if it is still a member. */
     table_refresh(node);
@@ -288,24 +289,24 @@ void replace_each_second(struct node *node)
 
     /* Probe one member whose handshake has failed, because it may have lost its disk. The peers take turns, so that
      * a peer whose replacement must wait does not block the others. */
-    for (uint32_t i = 0; i < node->peers_count && membership->suspect_probe == 0; i++) {
+    for (uint32_t i = 0; i < node->peers_count && membership->suspect_probe_number == 0; i++) {
         const struct peer *peer = &node->peers[membership->suspect_turn % node->peers_count];
         membership->suspect_turn++;
         struct peer_notes *notes = notes_of(node, peer);
 
         /* Skip a peer without a failed handshake, and one that is leaving anyway. If a member with the peer's name
          * is up, the peer is back or already has a successor. */
-        if (!notes->was_refused || peer->state == MEMBERS_LEAVING || is_name_up(node, peer->member.name))
+        if (!notes->needs_probe || peer->state == MEMBERS_LEAVING || is_name_up(node, peer->member.name))
             continue;
 
-        notes->was_refused = false;
+        notes->needs_probe = false;
 
-        /* The result arrives in replace_handle_probe, with this number. Until then, suspect_probe prevents another
+        /* The result arrives in replace_handle_probe, with this number. Until then, suspect_probe_number prevents another
          * probe. */
         uint64_t number = ++membership->probes_count;
         if (node->world.probe(node->world.arg, number, peer->member.address)) {
             membership->suspect = peer->member.id;
-            membership->suspect_probe = number;
+            membership->suspect_probe_number = number;
         }
     }
 }

@@ -64,7 +64,7 @@ enum {
 /* Whether a restore has made this data directory, and no other node has joined yet. */
 static bool is_restored_alone(const struct node *node)
 {
-    return node->membership->growth.is_restored && table_count_live(&node->membership->table) == 1;
+    return node->membership->growth.is_growing_after_restore && table_count_live(&node->membership->table) == 1;
 }
 
 /* Whether this node has once exited for a relative, and no operator has chosen it since. */
@@ -313,8 +313,8 @@ void restored_found_relative(struct node *node, const struct node_member *member
 
     /* The relative is a *rival*: a cluster for which this node must stop. While meets_rival is set, an operator
      * cannot end the stop, because both clusters would then serve. restored_tick clears the flag GONE_MS after
-     * rival_ms. */
-    restored->rival_ms = node->now_ms;
+     * rival_met_ms. */
+    restored->rival_met_ms = node->now_ms;
     atomic_store(&node->meets_rival, true);
     if (restored->is_stopped)
         return;
@@ -422,7 +422,7 @@ enum err restored_boot(struct node *node, struct why *why)
 void restored_start(struct node *node)
 {
     const struct membership *membership = node->membership;
-    atomic_store(&node->is_asking, membership->restored.is_unused && !membership->growth.may_serve);
+    atomic_store(&node->is_asking, membership->restored.is_unused && !membership->growth.is_startup_wait_over);
 }
 
 void restored_tick(struct node *node)
@@ -430,8 +430,8 @@ void restored_tick(struct node *node)
     struct membership *membership = node->membership;
 
     /* After its start, an unused node asks the nodes in 'cluster.members' whether the old cluster still runs
-     * (is_asking). grow.c sets may_serve when it has finished asking. */
-    if (membership->growth.may_serve)
+     * (is_asking). grow.c sets is_startup_wait_over when it has finished asking. */
+    if (membership->growth.is_startup_wait_over)
         atomic_store(&node->is_asking, false);
 
     /* A restored cluster begins with one member. If it has more, an operator has chosen it by letting a node join. */
@@ -445,7 +445,7 @@ void restored_tick(struct node *node)
 
     /* meets_rival keeps an operator from ending this node's stop while the other cluster serves. Clear it when that
      * cluster has not answered for GONE_MS. */
-    if (node->now_ms - membership->restored.rival_ms >= GONE_MS)
+    if (node->now_ms - membership->restored.rival_met_ms >= GONE_MS)
         atomic_store(&node->meets_rival, false);
     resume_if_alarm_cleared(node);
     report_relatives(node);

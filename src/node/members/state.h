@@ -40,28 +40,28 @@ enum removal {
 };
 
 struct slot_membership {
-    raft_index applied[3];     /* the applied index now, 1 s ago and 2 s ago; 0: unknown */
-    uint64_t settled_revision; /* the latest table revision at which the slot was settled */
+    raft_index applied_seconds_ago[3]; /* the applied index now, 1 s ago and 2 s ago; 0: unknown */
+    uint64_t settled_revision;         /* the latest table revision at which the slot was settled */
 
     enum removal removal;
     bool is_asking; /* the leader was asked, and has not answered yet */
     uint64_t confirmed_ms, asked_ms;
     struct owed stale; /* for the metrics: since when the replica has awaited removal without a leader updating it */
-    struct raft_pos commit; /* REMOVAL_DUE: the last entry that the leader had committed */
+    struct raft_pos leader_commit; /* REMOVAL_DUE: the last entry that the leader had committed */
 
-    uint64_t led_ms;   /* readiness.c: when this node last knew a leader; 0: never */
-    node_id handed_to; /* target of a leadership transfer whose result is not known yet; 0: none */
+    uint64_t leader_known_ms; /* readiness.c: when this node last knew a leader; 0: never */
+    node_id handed_to;        /* target of a leadership transfer whose result is not known yet; 0: none */
 };
 
 /* Membership state for one peer, in addition to struct peer. */
 struct peer_notes {
-    bool needs_table;        /* the peer may lack the newest member table */
-    bool is_blank;           /* the peer's data directory belongs to no cluster yet */
-    bool rejects_directory;  /* the peer refuses this node, which it knows with another data directory */
-    bool was_refused;        /* a handshake has failed since replace.c last probed the peer's address */
-    bool has_new_directory;  /* this node refused the peer, which it knows with another data directory */
-    uint64_t failed_ms;      /* when a leadership transfer to the peer last failed; 0: never */
-    uint64_t failed_wait_ms; /* delay before the next transfer to the peer */
+    bool needs_table;           /* the peer may lack the newest member table */
+    bool is_blank;              /* the peer's data directory belongs to no cluster yet */
+    bool refuses_our_directory; /* the peer refuses this node, which it knows with another data directory */
+    bool needs_probe;           /* a handshake has failed since replace.c last probed the peer's address */
+    bool has_new_directory;     /* this node refused the peer, which it knows with another data directory */
+    uint64_t failed_ms;         /* when a leadership transfer to the peer last failed; 0: never */
+    uint64_t failed_wait_ms;    /* delay before the next transfer to the peer */
 };
 
 /* An invitation: the identity and tables that a cluster has sent to this blank node. */
@@ -79,20 +79,20 @@ struct growth {
     bool has_probed_all;                  /* every listed node has been probed at least once since startup */
     bool is_addable[NODE_MEMBERS_MAX];    /* by index in options.members: the result of the last probe */
     char obstacle[NODE_NOTICE_MAX_BYTES]; /* why a listed node could not be added lately; "": unknown */
-    bool is_restored;              /* a restore has made this data directory, and not all listed nodes are added yet */
+    bool is_growing_after_restore; /* a restore has made this data directory, and not all listed nodes are added yet */
     bool is_adding;                /* a call that adds a node is open */
-    bool may_serve;                /* the wait after startup is over */
+    bool is_startup_wait_over;     /* the wait after startup is over */
     char disputed_name[NAME_SIZE]; /* name of a node found with another cluster's data; "": none */
-    uint64_t disputed_ms;          /* when a node with another cluster's data was last found, or has last called */
+    uint64_t other_cluster_met_ms; /* when a node with another cluster's data was last found, or has last called */
     /* A node with data of this cluster that the member table lacks. */
     struct unknown_member {
         node_id id;     /* 0: none */
         bool is_probed; /* it has answered at an address of 'cluster.members'; otherwise it has only called */
         uint64_t met_ms;
     } unknown_member;
-    bool is_outdated; /* this data directory is old: unknown_member is not in slot 0's log either */
+    bool seems_old_directory; /* this data directory is old: unknown_member is not in slot 0's log either */
     /* Name of a node that is not in the table, and connected while this node was blank or soon after; "": none. */
-    char caller[NAME_SIZE];
+    char caller_name[NAME_SIZE];
     struct cluster_identity caller_identity;
     bool was_blank; /* this node was blank at startup */
 };
@@ -101,10 +101,10 @@ enum { RELATIVES_MAX = 8 };
 
 /* State of restored.c. */
 struct restored {
-    bool is_unused;       /* since the restore, no client has written and no node has joined */
-    bool was_turned_away; /* it has exited for a relative, and no operator has chosen it since */
-    bool is_stopped;      /* this node has stopped for a relative of its cluster, and serves nothing */
-    uint64_t rival_ms;    /* when a relative for which this node must stop last answered */
+    bool is_unused;        /* since the restore, no client has written and no node has joined */
+    bool was_turned_away;  /* it has exited for a relative, and no operator has chosen it since */
+    bool is_stopped;       /* this node has stopped for a relative of its cluster, and serves nothing */
+    uint64_t rival_met_ms; /* when a relative for which this node must stop last answered */
     /* The first and the last tick of the latest period in which this node served with a majority. */
     uint64_t served_since_ms, served_until_ms;
     /* The relatives that were met last, for the alarm old_nodes. */
@@ -127,13 +127,14 @@ struct membership {
     struct reads_gate table_gate;
     struct raft_pos proposed; /* log position of the last table that this node proposed */
 
-    bool is_removed;                          /* this node was removed from the cluster */
-    bool has_old_directory;                   /* this node's data directory is an old copy */
-    char rejected_for[NODE_NOTICE_MAX_BYTES]; /* text of the last refusal by a peer that has rejects_directory set */
+    bool is_removed;        /* this node was removed from the cluster */
+    bool has_old_directory; /* this node's data directory is an old copy */
+    char directory_refusal_text
+        [NODE_NOTICE_MAX_BYTES]; /* text of the last refusal by a peer that has refuses_our_directory set */
 
     /* readiness.c: whether the replicas were up to date at the last tick, and at any tick since the start */
     bool is_up_to_date, has_ever_caught_up;
-    bool is_superseded; /* readiness.c: node->notice says that another member has this node's name */
+    bool has_superseded_notice; /* readiness.c: node->notice says that another member has this node's name */
 
     struct peer_notes notes[NODE_MEMBERS_MAX]; /* notes[i] belongs to node->peers[i] */
     struct slot_membership *slots;             /* owned */
@@ -142,15 +143,15 @@ struct membership {
 
     /* The member whose address replace.c is probing, because it may have lost its disk. */
     node_id suspect;
-    uint64_t suspect_probe; /* number of the pending probe; 0: none */
-    uint32_t suspect_turn;  /* round-robin counter that chooses the next peer to probe */
+    uint64_t suspect_probe_number; /* number of the pending probe; 0: none */
+    uint32_t suspect_turn;         /* round-robin counter that chooses the next peer to probe */
 
-    struct owed operation;  /* on slot 0's leader: since when the number of settled slots has not changed */
-    uint32_t settled_count; /* the number of settled slots at the last check */
+    struct owed stuck_operation;     /* on slot 0's leader: since when the number of settled slots has not changed */
+    uint32_t previous_settled_count; /* the number of settled slots at the last check */
 
     uint64_t started_ms;
-    uint64_t probes_count;    /* number of probes sent since startup */
-    uint32_t questions_count; /* number of pending NODE_CALL_GONE calls (remove_replica.c) */
+    uint64_t probes_count;         /* number of probes sent since startup */
+    uint32_t open_questions_count; /* number of pending NODE_CALL_GONE calls (remove_replica.c) */
 };
 
 static inline struct slot_membership *membership_of(const struct group *group)
@@ -207,7 +208,7 @@ void rejection_set_removed(struct node *node, const char *detail);
 /* Recomputes the error with which this node refuses all requests (node_rejection). */
 void rejection_update(struct node *node);
 /* Records that the data directory is an old copy. The node then refuses all requests, also after a restart. */
-void rejection_set_outdated(struct node *node, const char *detail);
+void rejection_set_old_directory(struct node *node, const char *detail);
 /* Sets the reason why this node is not ready, for /readyz; "": it is ready. */
 void members_set_notice(struct node *node, const char *text);
 
@@ -283,7 +284,7 @@ void grow_each_second(struct node *node);
  * yet, and otherwise OK. */
 enum err grow_rejection(const struct node *node);
 /* Handles the answer to a probe. Returns false if grow.c did not send that probe. */
-bool grow_found(struct node *node, uint64_t number, const struct node_found *found);
+bool grow_handle_probe(struct node *node, uint64_t number, const struct node_found *found);
 /* Counts the nodes of 'cluster.members' that the cluster has never had. */
 uint32_t grow_count_missing(const struct node *node);
 
