@@ -170,8 +170,8 @@ static void add_addable_nodes(struct node *node)
         add_one(node, &node->options.members[at]);
 }
 
-/* Starts the probe of the listed node with index `at`. grow_handle_probe gets the answer. If the probe cannot be sent, no
- * probe is pending afterwards. */
+/* Starts the probe of the listed node with index `at`. grow_handle_probe gets the answer. If the probe cannot be sent,
+ * probe_number stays 0. That abandons the round, and grow_each_second starts a new one. */
 static void probe_listed_node(struct node *node, uint32_t at)
 {
     assert(at < node->options.members_count);
@@ -217,9 +217,10 @@ static void refuse_writes(struct node *node)
               LOG_QUOTED(node->notice));
 }
 
-/* Records node `id`, which has data of this cluster, as an unknown member if the member table lacks it. This node
- * then refuses requests (grow_rejection). is_probed says that a probe has found the node; otherwise it has only
- * called, which does not replace the record of a probe. */
+/* Records node `id`, which has data of this cluster, as an unknown member if the member table lacks it. This node then
+ * refuses requests (grow_rejection). is_probed says that a probe has found the node; otherwise the node has called.
+ * There is room for one record. A probe is better evidence than a call, so a call never overwrites what a probe has
+ * recorded. */
 static void record_if_unknown_member(struct node *node, node_id id, bool is_probed)
 {
     struct growth *growth = &node->membership->growth;
@@ -327,8 +328,12 @@ static bool began_with_others(const struct node *node)
     return node->membership->first.rows_count > 1;
 }
 
-/* Begins a dispute if this node has created a new cluster with others, although a node of a different cluster has
- * called it as a member (growth->caller_name). Then clears that record. Called once this node is no longer blank. */
+/* Handles the node with data that called while this node was blank, or just after (growth->caller_name), and then
+ * forgets it. Called once this node belongs to a cluster.
+ *
+ * If this node has created its cluster with other blank nodes, and the caller belongs to a different one, the blank
+ * nodes may be members of the caller's cluster that have all lost their disks. So this begins a dispute, unless there
+ * is one already. */
 static void dispute_if_caller_is_foreign(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
@@ -343,8 +348,8 @@ static void dispute_if_caller_is_foreign(struct node *node)
     growth->caller_name[0] = 0;
 }
 
-/* Handles `found`, the answer to the probe of the listed node `member`. Returns whether that node can be added. If
- * not, records why. */
+/* Handles `found`, the answer to the probe of the listed node `member`. Returns whether that node can be added. If not,
+ * records the obstacle. The answer can also begin or end a dispute, or make this node give way to a relative. */
 static bool handle_probe_answer(struct node *node, const struct node_member *member, const struct node_found *found)
 {
     /* The probed node belongs to a relative of this cluster, so it cannot be added. restored.c decides which of the
@@ -396,9 +401,9 @@ static void finish_round(struct node *node)
     if (may_have_old_directory || node->membership->restored.is_stopped || node->is_failed)
         return;
 
-    /* An operator may have restored this node by mistake, while the original cluster still runs. As long as this node
-     * is unused, it exits when an original node calls. Once it has added a node, it stops the original nodes instead.
-     * So add none during the wait after startup (until is_startup_wait_over), which gives them time to call. */
+    /* An operator may have restored this node by mistake, while the original cluster still runs. A call from that
+     * cluster corrects the mistake: it makes this node exit, but only while this node is unused. Adding a node would
+     * end that protection. So add none until the original nodes have had time to call. */
     if (node->membership->restored.is_unused && !growth->is_startup_wait_over)
         return;
 
@@ -457,13 +462,16 @@ enum err grow_rejection(const struct node *node)
     const struct growth *growth = &node->membership->growth;
     if (growth->seems_old_directory)
         return ERR_OLD_DIRECTORY;
+
+    /* An unknown member is only a suspicion until grow_tick has either confirmed it (above) or forgotten the member. */
     bool is_in_doubt = !growth->is_startup_wait_over || growth->unknown_member.id != 0;
     return is_in_doubt ? ERR_STARTING : OK;
 }
 
-/* Called at each tick while an unknown member is recorded. Returns whether this node's data directory is an old copy,
- * from before that member was added. If so, logs that. If a probe has found the member, also stores the result, so that
- * this node refuses requests after a restart too. */
+/* Called at each tick while an unknown member is recorded. Returns true, and logs an error, if this node's data
+ * directory must be taken for an old copy, from before that member was added. Returns false if the suspicion is gone,
+ * or cannot be decided yet. If a probe has found the member, a certain result is also stored, so that this node refuses
+ * requests after a restart too. */
 static bool detect_old_directory(struct node *node)
 {
     struct unknown_member *unknown_member = &node->membership->growth.unknown_member;
@@ -531,16 +539,18 @@ static void end_obsolete_dispute(struct node *node)
         alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
     match_dispute_to_alarm(node);
 
-    /* The dispute also ends if an operator has shown that this node's data is the right one. Either the operator has
-     * added nodes to what began as a single node, or has configured this node not to listen for peers. */
+    /* The dispute also ends if an operator has chosen this node's data, in one of two ways. The operator has added
+     * nodes to what began as a single node (a node never adds any by itself during a dispute). Or the operator has
+     * configured no address to listen for peers, so this node is meant to run alone. */
     bool has_grown = !is_alone(node) && !began_with_others(node);
     bool has_no_peer_port = node->options.listen[0] == 0;
     if (atomic_load(&node->is_disputed) && (has_grown || has_no_peer_port))
         end_dispute(node);
 }
 
-/* Called at each tick of the wait after startup. Starts the first round, and sets is_startup_wait_over when the listed nodes were
- * probed and unknown members have had time to call, or as soon as all other members have accepted this node. */
+/* Called at each tick of the wait after startup. Starts the first round, and ends the wait when that round is over and
+ * unknown members have had time to call. The wait ends early if the table has other members and all of them have
+ * accepted this node. */
 static void advance_startup_wait(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
@@ -619,8 +629,9 @@ void grow_each_second(struct node *node)
     end_growth_after_restore(node);
     report_missing(node);
 
-    /* A single node postpones its probes until it could add the nodes. A node that has stopped for a relative probes
-     * anyway, to learn whether that relative still runs. */
+    /* A single node postpones its probes while it cannot change the member table (change_must_wait), because it could
+     * not add the nodes. If it has stopped for a relative, it probes anyway, to learn whether that relative still runs.
+     * A node whose data directory is known to be old will never add nodes, so it starts no round. */
     bool must_wait = is_alone(node) && change_must_wait(node) && !node->membership->restored.is_stopped;
     if (!must_wait && !node->membership->has_old_directory)
         (void)start_round(node);

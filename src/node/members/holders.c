@@ -43,7 +43,8 @@ static bool place_lists_replacement(const struct members *table, const struct me
 
 bool members_may_be_former_replica(const struct group *group, node_id id)
 {
-    /* The table does not record who held a slot in the past. So after the first operation, any node may have. */
+    /* The table does not record who held a slot in the past. So once there has been any operation, every node counts as
+     * a possible former replica, except one that can still get the slot back. */
     bool may_have_moved = group->node->membership->table.operation.state != MEMBERS_OPERATION_NONE;
     return may_have_moved && !members_may_return(group, id);
 }

@@ -116,8 +116,8 @@ void table_from_options(const struct node *node, struct members *ret)
     }
 }
 
-/* Builds a table in which this node is the only member and holds all slots. It is revision 0 for a node that has no
- * first table, as after a restore. */
+/* Builds a table in which this node is the only member and holds all slots. It serves as revision 0 on a node that has
+ * not stored the table with which the cluster began, for example after a restore. */
 static void table_of_one(const struct node *node, struct members *ret)
 {
     struct members configured = {0};
@@ -229,8 +229,8 @@ static void copy_row_to_peer(const struct node *node, const struct members_row *
     peer->slots = count_slots(table, row);
 }
 
-/* Warns if the table's number of replicas differs from the option. Warns only when that number is new: when it
- * differs from the one that was published last. */
+/* Warns if the table's number of replicas differs from the option, once for each new number. Call it before
+ * publish_peers, while published_replica_count is still that of the previous table. */
 static void warn_if_replica_count_differs(const struct node *node)
 {
     unsigned count = node->membership->table.replica_count;
@@ -468,7 +468,9 @@ void table_tick(struct node *node)
     if (!should_reread_table(node))
         return;
 
-    /* Except for the first read, wait until the table is in the cache. reads_pass returns false meanwhile. */
+    /* Reading from the disk would block the event loop. So reads_pass has prefetch_table load the table in the
+     * background, and returns false until that is done; a later tick then tries again. Only the first read after
+     * startup does not wait for that. */
     bool is_first_read = !membership->has_read_table;
     if (is_first_read || reads_pass(&membership->table_gate, &node->groups[0], prefetch_table, /* arg */ 0))
         table_refresh(node);
@@ -499,9 +501,9 @@ enum err table_boot(struct node *node, struct why *why)
     if (flaw != NULL)
         return why_set(why, ERR_CORRUPT, "the stored member table is invalid: %s", flaw);
 
-    /* Normally this node has the same name in the table and in its options. If the stored name is gone from
-     * 'cluster.members', the operator has renamed the node. rename_self_if_alone accepts that in a cluster of one. Any other
-     * difference means that the data directory is another node's, so check_name refuses it. */
+    /* The name in the table (say n1) may differ from the configured name (n2). If 'cluster.members' no longer lists n1,
+     * the operator has renamed the node, which is allowed in a cluster of one. In all other cases, n2 was started on
+     * the data directory of n1, and check_name refuses that. */
     const struct members_row *self = members_find(table, node->options.id);
     if (self != NULL && !options_have_name(node, self->name))
         rename_self_if_alone(node, table);
@@ -524,6 +526,8 @@ bool node_has_peers(struct store *store, bool otherwise)
     struct members table = {0};
     struct cluster_identity identity;
     struct why why = {0};
+
+    /* bootstrap_read gives revision 0 of the table, and load_newest replaces it if a later one is stored. */
     bool is_read = bootstrap_read(store, &identity, &table, &why) == OK && load_newest(store, &table, &why) == OK;
     uint32_t live = table_count_live(&table);
     members_done(&table);

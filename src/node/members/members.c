@@ -45,8 +45,8 @@ void members_start(struct node *node)
         members_config_changed(&node->groups[i]);
 
     /* If this node is a slot's only voter, it can serve without any other node. But its data directory may be an old
-     * copy from before the cluster grew. So it first gives other nodes time to connect, and grow.c sets is_startup_wait_over
-     * afterwards. The wait is pointless if every slot needs other voters, or if this node does not listen for peers. */
+     * copy from before the cluster grew. So it first waits for other nodes to connect and reveal that; grow_tick ends
+     * the wait. The wait is pointless if every slot needs other voters, or if this node does not listen for peers. */
     bool could_serve_old_data = false;
     for (uint32_t i = 0; i < node->groups_count; i++)
         could_serve_old_data |= group_is_only_voter(&node->groups[i]);
@@ -109,9 +109,8 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_membership *slot = &membership->slots[i];
 
-        /* An operation counts as a job in the metrics. Offer its delay for each slot that is not settled. It has a
-         * delay only while track_stuck_operation finds it stuck. Of all delays that are offered for one kind of work,
-         * *ret keeps the longest. */
+        /* If the operation is stuck, report it as a late job of each slot that is not settled. If it is not stuck, the
+         * call does nothing. Of all delays that are offered for one kind of work, *ret keeps the longest. */
         if (slot->settled_revision != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->stuck_operation, node->now_ms);
 
@@ -119,8 +118,8 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
          * negative while there is still time. */
         bool is_stale = slot->stale.blocked_by != NULL; /* the cause of the delay, set by removal_each_second */
         if (is_stale) {
-            int64_t late_by_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;
-            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, late_by_ms, slot->stale.blocked_by);
+            int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;
+            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, due_for_ms, slot->stale.blocked_by);
         }
     }
 }

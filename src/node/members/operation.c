@@ -23,7 +23,7 @@
 static void record_rows(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
-    operation->rows = alloc_array(next->rows_count + 1, sizeof(*operation->rows));
+    operation->rows = alloc_array(next->rows_count + 1, sizeof(*operation->rows)); /* + 1: never of size 0 */
     for (uint32_t i = 0; i < next->rows_count; i++) {
         const struct members_row *row = &next->rows[i];
         const struct members_row *old = members_find(from, row->id);
@@ -42,7 +42,7 @@ static void record_rows(const struct members *from, struct members *next)
 static void record_moves(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
-    operation->moves = alloc_array(next->places_count + 1, sizeof(*operation->moves));
+    operation->moves = alloc_array(next->places_count + 1, sizeof(*operation->moves)); /* + 1: never of size 0 */
     for (uint32_t i = 0; i < next->places_count && i < from->places_count; i++)
         if (!placement_is_equal(&from->places[i], &next->places[i]))
             operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = from->places[i]};
@@ -137,7 +137,8 @@ bool operation_is_adding(const struct members *table, node_id id)
     return is_adding(&table->operation, id);
 }
 
-/* Marks the operation as cancelled if it is running, and has added a member with this name that is now leaving. */
+/* Marks the operation as cancelled if it is still adding a member with this name, although that member is now leaving
+ * and so will never finish joining. Unlike operation_cancel, this restores no old values. */
 static void cancel_addition(const struct members *table, struct members_operation *operation, const char *name,
                             uint64_t wall_ms)
 {
@@ -147,6 +148,8 @@ static void cancel_addition(const struct members *table, struct members_operatio
     if (row->state != MEMBERS_LEAVING || strcmp(row->name, name) != 0)
         return;
 
+    /* end_if_running sets the end time and frees the old values. Only the state that it sets, DONE, must be
+     * corrected. */
     bool was_running = end_if_running(operation, wall_ms);
     if (was_running)
         operation->state = MEMBERS_OPERATION_CANCELLED;

@@ -206,6 +206,7 @@ static void spread_zones(struct planner *planner, struct members_place *place)
         if (!shares_zone)
             return;
 
+        /* A better spread over zones is not worth a move to a node that is draining or down. */
         struct holder *to = find_best_to_add(planner, place, /* replaced */ from->id);
         if (to == NULL || handicap_of(to) > 0)
             return;
@@ -309,6 +310,7 @@ static bool move_from_fullest(struct planner *planner)
             to = holder;
     }
 
+    /* A difference of one counts as even: a move would only turn the loads 5 and 4 into 4 and 5. */
     if (from == NULL || from->load < to->load + 2)
         return false;
 

@@ -164,8 +164,9 @@ static struct node_placement *placement_of(const struct members *from, const str
     add_nodes(ret, from, to);
     add_moves(ret, from, to);
 
-    /* In a plan, no move has started, so exactly the slots that need not move are settled. The same count is right
-     * for a table that has never changed (revision 0): nothing moves, and all slots are settled. */
+    /* Two different tables make a plan, in which no move has started: if 3 of 16 slots must move, 13 are settled. In a
+     * table that has never changed (revision 0), all slots are settled; the same formula gives that, because there are
+     * no moves. Otherwise use the caller's count. */
     bool is_before_any_move = from != to || to->revision == 0;
     ret->settled = is_before_any_move ? progress->slots - ret->moves_count : progress->settled;
 

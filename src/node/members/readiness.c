@@ -134,8 +134,9 @@ static bool is_needed_here(const struct group *group)
      * other voters may count on this replica although group->holds is false. One case is a slot that is moving here. */
     bool is_placed = members_has(&group->place, node->options.id);
 
-    /* The other case is a slot that is moving away. This node may be needed as a voter until the leader confirms the
-     * move. An empty replica never asks for that confirmation, so counting it would keep the node unready for ever. */
+    /* The other case is a slot that is moving away. This node may be needed as a voter until the leader confirms that
+     * the replica can be removed (remove_replica.c). An empty replica has nothing to remove and never gets that
+     * confirmation, so counting it would keep the node unready for ever. */
     bool votes = raft_is_voter(group->raft, node->options.id);
     bool is_empty = group->last.index == 0;
     bool is_move_confirmed = replica_is_leaving(group) || replica_is_removed(group);
@@ -150,9 +151,10 @@ static bool is_behind(const struct group *group, uint64_t max_age_ticks)
     const struct node *node = group->node;
     bool has_ever_caught_up = node->membership->has_ever_caught_up; /* at any time since this node started */
 
-    /* A slot that is moving here has no complete replica here yet. That normally does not count: when a node is
-     * removed, its slots move to all other nodes, which would all become unready at once. It does count until this node
-     * first catches up, because this node may have been made a voter without knowing it yet. */
+    /* A slot that is moving here has no complete replica here yet. Normally this node stays ready nevertheless.
+     * Otherwise, removing a node would make all others unready at once, because they all receive its slots. The
+     * exception is a node that has not caught up since its start: it may have been made a voter without knowing it yet,
+     * so the slot may depend on it. */
     bool is_moving_here = members_has(&group->place, node->options.id) && !raft_is_voter(group->raft, node->options.id);
     if (is_moving_here)
         return !has_ever_caught_up;
@@ -167,7 +169,8 @@ static bool is_behind(const struct group *group, uint64_t max_age_ticks)
     if (group->state != REPLICA_NORMAL || status.amnesia || status.installing)
         return true;
 
-    /* If the slot has no majority, nothing is committed. Its replicas then grow old on all nodes alike. */
+    /* If the slot has no majority, nothing is committed, and its replicas grow old on all nodes alike. That is no
+     * excuse for a node that has not caught up since its start, because it may lack entries that the others have. */
     bool is_old_on_all_nodes = has_ever_caught_up && slot_lacks_majority(group);
     return status.stale_ticks > max_age_ticks && !is_old_on_all_nodes;
 }

@@ -130,8 +130,9 @@ static bool must_give_up_vote(const struct raft_status *status, node_id id)
     return wire_ids_have(config->voters, 2, id) && wire_ids_have(config->voters, 2, status->self);
 }
 
-/* Sets *ret to the configuration of step 1: the present voters stay, and the other nodes of the place become learners
- * as far as they are reachable. Returns how many of those other nodes are not ready to vote yet. */
+/* Sets *ret to the configuration of step 1: the present voters stay (with one exception, below), and the other nodes of
+ * the place become learners. A node that is down is not newly added. Returns how many of those other nodes, added or
+ * not, are not ready to vote yet. */
 static uint32_t make_learner_config(const struct group *group, const struct raft_status *status,
                                     struct raft_config *ret)
 {
@@ -178,8 +179,8 @@ static void make_final_config(const struct raft_status *status, const struct mem
 
 struct config_step {
     struct raft_config config; /* the configuration to propose */
-    bool has_learner_up;       /* a node is being brought up to date */
-    bool adds_learner;         /* this step adds a learner */
+    bool has_learner_up;       /* the slot is moving, and counts against MOVES_MAX */
+    bool adds_learner;         /* a move begins with this step */
 };
 
 /* Computes the configuration that the slot's leader should propose next, in ret->config. Returns false if no change
@@ -192,7 +193,8 @@ static bool plan_next_step(const struct group *group, const struct raft_status *
     const struct raft_config *config = &status->config;
     const struct members_place *place = &group->place;
 
-    /* Step 1: the nodes that should become voters must first be learners. */
+    /* Step 1: the nodes that should become voters must first be learners. If the slot has exactly that configuration
+     * already, go on to step 2. */
     struct raft_config target;
     uint32_t unready_count = make_learner_config(group, status, &target);
     *ret = (struct config_step){.config = target,
@@ -245,8 +247,9 @@ static void assert_is_safe(const struct group *group, const struct raft_status *
         assert(complete_count > next->voters_count / 2u);
 }
 
-/* Proposes the slot's next configuration, if there is one. *moves_count is the number of moving slots that the caller
- * has seen so far. It is incremented if this slot is moving too. */
+/* Proposes the slot's next configuration, if there is one. If Raft refuses it, the call in the next second tries again.
+ * *moves_count is the number of moving slots that the caller has seen so far. It is incremented if this slot is moving
+ * too. */
 static void propose_next_config(struct group *group, const struct raft_status *status, uint32_t *moves_count)
 {
     struct config_step step;
@@ -306,8 +309,8 @@ static void update_reliance(struct group *group, const struct raft_status *statu
     for (uint32_t i = 0; i < status->peers_count; i++)
         has_only_copy &= !is_complete(group, status, status->peers[i].peer);
 
-    /* Only for a sole voter with learners does the reliance depend on the learners' progress. Otherwise it follows from
-     * the configuration, and is already set. */
+    /* The reliance is also set at each change of the configuration (state/group.c). Between such changes, it can change
+     * only for a sole voter with learners, as these catch up or fall behind. */
     bool has_other_replicas = !group_is_alone(group);
     if (group_is_only_voter(group) && has_other_replicas)
         group->reliance = has_only_copy ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;

@@ -134,11 +134,12 @@ void rejection_set_old_directory(struct node *node, const char *detail)
 
 void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text)
 {
-    /* replace.c probes a peer after a failed handshake, because that peer may have lost its disk. */
+    /* Whichever side has refused, the peer may have lost its disk. replace.c finds that out with a probe. */
     notes_of(node, peer)->needs_probe = true;
 
-    /* The error describes the node that was refused. If that is the peer, only note whether it came with a new
-     * directory. If it is this node (is_by_peer), the error may mean that this node must refuse all requests. */
+    /* `err` says what is wrong with the node that was refused. If this node has refused the peer, only record for
+     * replace.c whether the peer came with a new directory. In the other branches the peer has refused this node, which
+     * may then have to reject all requests. */
     if (!is_by_peer)
         notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
     else if (err == ERR_REMOVED)

@@ -63,12 +63,14 @@ static bool is_placed_elsewhere(const struct group *group)
     return !members_has(&group->place, node->options.id);
 }
 
-/* Whether the replica has data, and the member table does not want it here. */
+/* Whether the replica has data, and the member table does not want it here. False while this node still leads the
+ * slot. */
 static bool is_removable(const struct group *group)
 {
     bool has_data = !replica_is_blank(group);
 
-    /* A crash during a removal can leave log entries behind. The removal is then repeated. */
+    /* A replica that is being removed (REPLICA_REMOVING) needs no second removal. One that was removed needs it only if
+     * its log still has entries, which a crash during the removal can leave behind. */
     if (replica_is_removed(group))
         has_data = group->state == REPLICA_REMOVED && group->last.index > group->base.index;
     return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group);
@@ -151,7 +153,7 @@ static void handle_answer(struct group *group, const struct node_call *call)
         slot->confirmed_ms = node->now_ms;
     } else if (node->now_ms - slot->confirmed_ms >= node->options.leave_delay_ms) {
         set_removal(group, REMOVAL_DUE);
-        slot->leader_commit = commit;
+        slot->leader_commit = commit; /* where the emptied log will begin (reset_log) */
     }
 }
 
@@ -169,8 +171,9 @@ static void on_question_done(struct node_call *call, void *arg)
     free(question);
 }
 
-/* Asks the slot's leader whether this replica may be removed (NODE_CALL_GONE). replica_answer_has_left answers
- * there. */
+/* Asks the slot's leader whether this replica may be removed (NODE_CALL_GONE). replica_answer_has_left answers there.
+ * on_question_done gets the result and frees the question, also if it cannot be sent. If no node is known to ask, does
+ * nothing; the caller tries again in a second. */
 static void ask_leader(struct group *group)
 {
     assert(!membership_of(group)->is_asking);
@@ -367,8 +370,8 @@ bool replica_is_leaving(const struct group *group)
     return membership_of(group)->removal != REMOVAL_NONE || group->state == REPLICA_REMOVING;
 }
 
-/* Whether the replica has not been up to date for STALE_MS. The replica then misses deletes, and no leader reports that
- * in its metrics. */
+/* Whether the replica has not been up to date for STALE_MS. It may then still have messages that were deleted on the
+ * other nodes. */
 static bool is_stale(const struct group *group)
 {
     struct raft_status status;

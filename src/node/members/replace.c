@@ -70,8 +70,9 @@ static uint32_t count_recent_replacements(const struct node *node, const char *n
     return ret;
 }
 
-/* Whether the last operation may have interrupted an earlier one, whose slots were still moving. The state of the
- * earlier operation is not enough to tell: a cancelled one stays cancelled after its slots have moved back. */
+/* Whether the last operation may have begun while slots were still moving for the operation before it. If that earlier
+ * one is done, the answer is no. Otherwise the slots must tell, because a cancelled operation has the same state while
+ * its slots move back and after they have arrived. */
 static bool may_have_interrupted_earlier(const struct node *node)
 {
     const struct members *table = &node->membership->table;
@@ -88,9 +89,11 @@ static bool may_have_interrupted_earlier(const struct node *node)
 }
 
 /* Returns the name of the node whose replacement must finish before `name` is replaced, or NULL. Normally nodes are
- * replaced one at a time. The exception is a running replacement that has interrupted an earlier operation. Both
- * then end only when all slots are settled, and the earlier operation may be moving slots to `name`. Such slots
- * cannot settle until `name` is replaced, so waiting would deadlock. */
+ * replaced one at a time.
+ *
+ * The exception avoids a deadlock. Say slots were still moving to node B when the replacement of node A began, and then
+ * B loses its disk. A's replacement ends only when all slots are settled, and those on their way to B cannot settle
+ * until B is replaced. So B must not wait for A. */
 static const char *find_blocking_replacement(const struct node *node, const char *name)
 {
     const char *other = name_being_replaced(&node->membership->table);
@@ -225,8 +228,9 @@ bool replace_handle_probe(struct node *node, uint64_t probe_number, const struct
         probe_check(node, row->name, row->address, found, /* why */ NULL) != OK)
         return true;
 
-    /* Without an incarnation in the table, the member may simply be starting for the first time. Leave it alone,
-     * unless this node has seen its data directory change. */
+    /* If the table has no incarnation for the member, being blank proves no loss: the member may be starting for the
+     * first time. Replace it only if this node has refused it for connecting with another data directory than
+     * before. */
     if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
         return true;
 

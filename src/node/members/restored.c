@@ -81,8 +81,11 @@ static enum cluster_stage find_stage(const struct node *node)
         return CLUSTER_UNUSED;
     if (membership->restored.is_stopped)
         return CLUSTER_STOPPED;
+
+    /* A node that was turned away still serves. It reports CLUSTER_STOPPED so that no relative stops for it.
+     * CLUSTER_UNUSED would do that too, but would hide that this node may have writes worth saving. */
     if (is_turned_away(node))
-        return CLUSTER_STOPPED; /* like a stopped node, it stops no one but may have writes to save */
+        return CLUSTER_STOPPED;
     return is_restored_alone(node) ? CLUSTER_ALONE : CLUSTER_ESTABLISHED;
 }
 
@@ -148,9 +151,8 @@ static void end_turned_away(struct node *node)
     if (!restored->was_turned_away)
         return;
 
-    /* The same mark also says whether the node is unused, but removing it loses nothing. Either the operator has
-     * cleared the alarm of a stop, and an unused node exits instead of stopping. Or another node has joined, and the
-     * caller has called end_unused. */
+    /* STORE_SLOT_UNUSED holds both states, unused and turned away. It can be removed as a whole, because the callers
+     * get here only when the node is no longer unused. */
     assert(!restored->is_unused);
     restored->was_turned_away = false;
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_UNUSED, BYTES_NONE);
@@ -264,7 +266,7 @@ static void resume_if_alarm_cleared(struct node *node)
         return;
 
     restored->is_stopped = false;
-    end_turned_away(node);
+    end_turned_away(node); /* by clearing the alarm, the operator has chosen this node */
 
     /* Remove the mark that would stop the node again after a restart. */
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
@@ -429,8 +431,8 @@ void restored_tick(struct node *node)
 {
     struct membership *membership = node->membership;
 
-    /* After its start, an unused node asks the nodes in 'cluster.members' whether the old cluster still runs
-     * (is_asking). grow.c sets is_startup_wait_over when it has finished asking. */
+    /* During the wait after startup, an unused node asks the nodes in 'cluster.members' whether the old cluster still
+     * runs. is_asking shows that to the main thread, so clear it when the wait is over. */
     if (membership->growth.is_startup_wait_over)
         atomic_store(&node->is_asking, false);
 

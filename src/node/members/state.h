@@ -81,7 +81,7 @@ struct growth {
     char obstacle[NODE_NOTICE_MAX_BYTES]; /* why a listed node could not be added lately; "": unknown */
     bool is_growing_after_restore; /* a restore has made this data directory, and not all listed nodes are added yet */
     bool is_adding;                /* a call that adds a node is open */
-    bool is_startup_wait_over;     /* the wait after startup is over */
+    bool is_startup_wait_over;     /* until then, the node refuses requests with ERR_STARTING */
     char disputed_name[NAME_SIZE]; /* name of a node found with another cluster's data; "": none */
     uint64_t other_cluster_met_ms; /* when a node with another cluster's data was last found, or has last called */
     /* A node with data of this cluster that the member table lacks. */
@@ -127,10 +127,9 @@ struct membership {
     struct reads_gate table_gate;
     struct raft_pos proposed; /* log position of the last table that this node proposed */
 
-    bool is_removed;        /* this node was removed from the cluster */
-    bool has_old_directory; /* this node's data directory is an old copy */
-    char directory_refusal_text
-        [NODE_NOTICE_MAX_BYTES]; /* text of the last refusal by a peer that has refuses_our_directory set */
+    bool is_removed;                                    /* this node was removed from the cluster */
+    bool has_old_directory;                             /* this node's data directory is an old copy */
+    char directory_refusal_text[NODE_NOTICE_MAX_BYTES]; /* why a peer last refused this node's data directory */
 
     /* readiness.c: whether the replicas were up to date at the last tick, and at any tick since the start */
     bool is_up_to_date, has_ever_caught_up;
