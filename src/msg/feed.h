@@ -23,8 +23,8 @@ enum { FEED_ITEMS_MAX = 1024, FEED_EVENTS_MAX = 4 * FEED_ITEMS_MAX };
 struct feed_progress {
     uint64_t index;
     struct feed_scan scan;
-    uint64_t sent_id;  /* the reader also has the messages of the next entry up to this message id */
-    struct channel at; /* the name of the channel whose number is scan.number */
+    uint64_t sent_id;            /* the reader also has the messages of the next entry up to this message id */
+    struct channel scan_channel; /* the name of the channel whose number is scan.number */
 };
 
 struct feed_query {

@@ -153,7 +153,7 @@ static void feed_progress_fields(struct codec *codec, struct feed_progress *prog
     codec_u64(codec, &progress->index, ((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1);
     codec_u64(codec, &progress->sent_id, UINT64_MAX);
     feed_scan_fields(codec, &progress->scan);
-    codec_channel(codec, &progress->at, /* may_be_none */ true);
+    codec_channel(codec, &progress->scan_channel, /* may_be_none */ true);
 }
 
 /* A query for the next events of a slot's change feed: the stream of its new messages, edits and deletes. */

@@ -205,7 +205,7 @@ static void continue_query_at_cursor(struct feed *feed, struct feed_query *query
     query->progress = feed_cursor_get(&feed->cursor, query->slot);
     query->progress.sent_id = feed->lanes[query->slot].sent_id;
     if (query->progress.scan.phase != FEED_NO_SCAN)
-        query->progress.at =
+        query->progress.scan_channel =
             (struct channel){feed->scan_channel_type, bytes_of(feed->scan_channel_id, feed->scan_channel_id_len)};
 }
 
@@ -279,10 +279,10 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
     /* If a scan is under way, remember the type and id of the channel at which it continues. The cursor has only that
      * channel's number, and knowing the name saves the next query some work. */
     if (batch->next.scan.phase != FEED_NO_SCAN) {
-        feed->scan_channel_type = batch->next.at.type;
-        feed->scan_channel_id_len = batch->next.at.id.len;
+        feed->scan_channel_type = batch->next.scan_channel.type;
+        feed->scan_channel_id_len = batch->next.scan_channel.id.len;
         if (feed->scan_channel_id_len > 0)
-            memcpy(feed->scan_channel_id, batch->next.at.id.data, feed->scan_channel_id_len);
+            memcpy(feed->scan_channel_id, batch->next.scan_channel.id.data, feed->scan_channel_id_len);
     }
 
     /* Start the lane afresh, which also clears its failures. A slot that has caught up pauses briefly, so that new

@@ -90,7 +90,7 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
 {
     struct msg_source_estimate *ret = estimate->ret;
     struct view *view = &estimate->view;
-    enum err err = view_load_row(view, channel, row, why);
+    enum err err = view_move_with_row(view, channel, row, why);
     if (err != OK)
         return err;
 

@@ -91,15 +91,15 @@ static struct channel_rows rows_of(const struct msg_source *source, struct chann
     return (struct channel_rows){source->store, source->snapshot, source->slot, channel, row};
 }
 
-/* Finds the last message at or before seq, and sets *ret_seq to its seq, or to 0 if there is none. *ret_is_above
+/* Finds the last message at or before seq, and sets *ret_seq to its seq, or to 0 if there is none. *ret_is_new
  * says whether the message was stored after the log index `base`; its id contains the log index. */
 static enum err probe_message(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t seq,
-                              uint64_t *ret_seq, bool *ret_is_above, struct why *why)
+                              uint64_t *ret_seq, bool *ret_is_new, struct why *why)
 {
     struct found_message found;
     enum err err = rows_find_at_or_before(rows, seq, &source->value, &found);
     *ret_seq = 0;
-    *ret_is_above = false;
+    *ret_is_new = false;
     if (err == ERR_NOT_FOUND)
         return OK;
     if (err != OK)
@@ -107,21 +107,21 @@ static enum err probe_message(struct msg_source *source, struct channel_rows row
 
     assert_in_tests(found.seq <= seq);
     *ret_seq = found.seq;
-    *ret_is_above = message_id_log_index(found.message_id) > base;
+    *ret_is_new = message_id_log_index(found.message_id) > base;
     return OK;
 }
 
 enum err source_find_first_new(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t last_seq,
                                uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq, struct why *why)
 {
-    uint64_t seq, high = 0, low = 0, last_old_seq = 0, step = 1;
-    bool is_above = false;
-    enum err err = probe_message(source, rows, base, last_seq, &high, &is_above, why);
+    uint64_t found_seq, high = 0, low = 0, last_old_seq = 0, step = 1;
+    bool is_new = false;
+    enum err err = probe_message(source, rows, base, last_seq, &high, &is_new, why);
     if (err != OK)
         return err;
 
     /* If even the last message is not above the base, the channel has no new messages. */
-    if (!is_above) {
+    if (!is_new) {
         *ret_first_new_seq = 0;
         *ret_last_old_seq = high;
         return OK;
@@ -138,16 +138,16 @@ enum err source_find_first_new(struct msg_source *source, struct channel_rows ro
             step *= 2;
         }
 
-        /* probe_seq may be deleted. The probe then finds the nearest message below it, at `seq`. */
-        err = probe_message(source, rows, base, probe_seq, &seq, &is_above, why);
+        /* probe_seq may be deleted. The probe then finds the nearest message below it, at found_seq. */
+        err = probe_message(source, rows, base, probe_seq, &found_seq, &is_new, why);
         if (err != OK)
             return err;
-        if (is_above) {
-            high = seq;
+        if (is_new) {
+            high = found_seq;
         } else {
             is_doubling = false;
             low = probe_seq;
-            last_old_seq = seq;
+            last_old_seq = found_seq;
         }
     }
 
@@ -178,7 +178,7 @@ static void sort_and_trim_window(struct delta_changes *changes)
 
 /* Adds a seq to changes->starts, unless an earlier window has covered it. The array has room for two windows, so
  * that it is sorted only now and then. */
-static void add_start(struct delta_changes *changes, uint64_t start)
+static void add_to_window(struct delta_changes *changes, uint64_t start)
 {
     if (start <= changes->window_after)
         return;
@@ -201,7 +201,7 @@ static enum err add_starts_of_holes(struct msg_source *source, struct channel_ro
 
     /* Read one more than fits into the window, so that sort_and_trim_window notices that more follow. */
     for (uint32_t count = 0; count <= CHANGES_WINDOW && store_iter_next(iter); count++)
-        add_start(changes, store_iter_deleted_row(iter)->start);
+        add_to_window(changes, store_iter_deleted_row(iter)->start);
     enum err err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "deleted ranges", why);
 }
@@ -228,7 +228,7 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
         if (delete_is_edit(&record->origin)) /* the delete log also records edits, which delete nothing */
             continue;
         for (uint32_t i = 0; i < record->ranges_count; i++) {
-            add_start(changes, record->ranges[i].start);
+            add_to_window(changes, record->ranges[i].start);
             if (record->ranges[i].end > changes->max_deleted_seq)
                 changes->max_deleted_seq = record->ranges[i].end;
         }
@@ -412,7 +412,7 @@ static enum err add_edited_messages(struct chunk_writer *writer, struct channel 
 
 /* Adds the messages that were stored after the base. Each is followed by its dedup row, unless PART_DEDUP_SCAN will
  * send the dedup rows of this channel. */
-static enum err add_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
+static enum err add_new_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
     const struct delta_changes *changes = &source->changes;
@@ -467,10 +467,10 @@ static bool receiver_needs(const struct msg_source *source, const struct store_r
 }
 
 /* Reads the rows of `range` from the cursor on, and adds those that the receiver needs. `what` names them in an error.
- * One call reads a limited number of rows, so that no iterator stays open for long. *ret_more says whether it has
+ * One call reads a limited number of rows, so that no iterator stays open for long. *ret_hit_read_limit says whether it has
  * reached that limit. */
-static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range range, const char *what, bool *ret_more,
-                          struct why *why)
+static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range range, const char *what,
+                          bool *ret_hit_read_limit, struct why *why)
 {
     struct msg_source *source = writer->source;
     range.slot = source->slot;
@@ -492,7 +492,7 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
         cursor_set_key(&writer->at, store_raw_key(iter));
     }
 
-    *ret_more = rows_read == ROWS_PER_ITERATOR;
+    *ret_hit_read_limit = rows_read == ROWS_PER_ITERATOR;
     enum err iter_err = store_raw_done(iter);
     err = err == OK ? iter_err : err;
     return err == OK ? OK : source_fault(source, err, what, why);
@@ -523,11 +523,11 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
             writer->at.key_len = 0;
         }
 
-        bool more = true;
-        while (more && !writer->is_full) {
+        bool may_have_more_rows = true;
+        while (may_have_more_rows && !writer->is_full) {
             enum err err = scan_rows(
                 writer, (struct store_raw_range){.family = STORE_DEDUP, .channel = &channel, .generation = id},
-                "dedup rows", &more, why);
+                "dedup rows", &may_have_more_rows, why);
             if (err != OK)
                 return err;
         }
@@ -551,13 +551,13 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
 {
     assert(writer->source->changes.is_loaded);
     const struct row_channel *row = rows.row;
-    enum install_part next = PART_END;
+    enum install_part next_part = PART_END;
     enum err err = OK;
 
     switch ((enum install_part)writer->at.part) {
     case PART_DELETED_RANGES:
         err = add_deleted_ranges(writer, rows, why);
-        next = PART_MESSAGES;
+        next_part = PART_MESSAGES;
         break;
     case PART_DEDUP_ROW:
         /* The previous chunk became full in PART_MESSAGES, between a message and its dedup row. This call sends the
@@ -568,15 +568,15 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
         if (row->edited_count > 0 && row->log_index > writer->source->base)
             err = add_edited_messages(writer, rows.channel, why);
         if (err == OK && !writer->is_full)
-            err = add_messages(writer, rows.channel, why);
-        next = PART_ROW;
+            err = add_new_messages(writer, rows.channel, why);
+        next_part = PART_ROW;
         break;
     case PART_ROW:
         /* If the row does not fit, is_full keeps the cursor in this part. */
         (void)source_add_row(
             writer, &(struct store_row){
                         .family = STORE_CHANNELS, .slot = rows.slot, .channel = rows.channel, .channel_row = *row});
-        next = PART_DEDUP_SCAN;
+        next_part = PART_DEDUP_SCAN;
         break;
     case PART_DEDUP_SCAN:
         err = scan_dedup_rows(writer, rows.channel, why);
@@ -586,7 +586,7 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
     }
 
     if (err == OK && !writer->is_full)
-        enter_part(&writer->at, next);
+        enter_part(&writer->at, next_part);
     return err;
 }
 
@@ -613,14 +613,14 @@ static enum err check_changed(struct msg_source *source, struct channel channel,
     return probe_message(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &seq, ret, why);
 }
 
-/* Adds the changed channels that follow the channel in *after, and moves *after along. One call reads a limited number
- * of channels, so that no iterator stays open for long. *ret_more says whether it has reached that limit. */
-static enum err add_next_channels(struct chunk_writer *writer, struct install_cursor *after, bool *ret_more,
-                                  struct why *why)
+/* Adds the changed channels that follow the channel in *last_examined, and moves *last_examined along. One call reads a limited number
+ * of channels, so that no iterator stays open for long. *ret_hit_read_limit says whether it has reached that limit. */
+static enum err add_next_channels(struct chunk_writer *writer, struct install_cursor *last_examined,
+                                  bool *ret_hit_read_limit, struct why *why)
 {
     struct msg_source *source = writer->source;
     struct store_iter *iter = store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY,
-                                                  BYTES_NONE, cursor_channel(after));
+                                                  BYTES_NONE, cursor_channel(last_examined));
 
     enum err err = OK;
     uint32_t channels_read = 0;
@@ -629,7 +629,7 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
         const struct row_channel *row = store_iter_channel_row(iter);
         bool has_changed = false;
         channels_read++;
-        cursor_set_channel(after, channel);
+        cursor_set_channel(last_examined, channel);
 
         err = check_changed(source, channel, row, &has_changed, why);
         if (err == OK && has_changed) {
@@ -639,7 +639,7 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
         }
     }
 
-    *ret_more = channels_read == CHANNELS_PER_ITERATOR;
+    *ret_hit_read_limit = channels_read == CHANNELS_PER_ITERATOR;
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err != OK)
         return source_fault(source, iter_err, "channels", why);
@@ -681,9 +681,9 @@ enum err source_add_changes(struct chunk_writer *writer, struct why *why)
      * would be examined forever. So a second cursor holds the name of the last channel that was examined. */
     struct install_cursor last_examined;
     cursor_set_channel(&last_examined, cursor_channel(&writer->at));
-    bool more = true;
-    while (err == OK && more && !writer->is_full)
-        err = add_next_channels(writer, &last_examined, &more, why);
+    bool may_have_more_rows = true;
+    while (err == OK && may_have_more_rows && !writer->is_full)
+        err = add_next_channels(writer, &last_examined, &may_have_more_rows, why);
     return err;
 }
 
@@ -691,8 +691,9 @@ enum err source_add_changes(struct chunk_writer *writer, struct why *why)
 enum err source_add_changed_users(struct chunk_writer *writer, struct why *why)
 {
     enum err err = OK;
-    bool more = true;
-    while (err == OK && more && !writer->is_full)
-        err = scan_rows(writer, (struct store_raw_range){.family = STORE_USERS}, "rows of users", &more, why);
+    bool may_have_more_rows = true;
+    while (err == OK && may_have_more_rows && !writer->is_full)
+        err = scan_rows(writer, (struct store_raw_range){.family = STORE_USERS}, "rows of users", &may_have_more_rows,
+                        why);
     return err;
 }

@@ -10,7 +10,7 @@
  *
  * 2. New messages. They are read as a page (page.c).
  *
- * lookup->at is the position as it moves. If the answer becomes full, its flag `more` tells the reader to ask again.
+ * lookup->position is the position as it moves. If the answer becomes full, its flag `more` tells the reader to ask again.
  *
  * Each delete and edit writes the channel row. So two point reads, of that row and of the next seq, show that a
  * channel has not changed.
@@ -59,8 +59,8 @@ struct changes_lookup {
 
     /* The current reader: */
     struct msg_change *change;
-    struct msg_position at;     /* its position after what the answer has so far */
-    struct msg_message *edited; /* change->edited */
+    struct msg_position position; /* advances as changes are added to the answer */
+    struct msg_message *edited;   /* change->edited */
     uint32_t edited_capacity;
     /* deleted: the ranges for change->deleted. covered_by_records: the ranges of change->records */
     struct range_list deleted, covered_by_records;
@@ -143,7 +143,7 @@ static bool is_full(const struct changes_lookup *lookup)
  * Finds the last visible seq up to `to` that was stored at or before log index `index`; 0: none. The result is usually
  * near `to`, so it uses an exponential search from there.
  */
-static enum err find_last_stored_by(struct view *view, uint64_t to, uint64_t index, uint64_t *ret, struct why *why)
+static enum err find_last_seq_at_index(struct view *view, uint64_t to, uint64_t index, uint64_t *ret, struct why *why)
 {
     uint64_t low = MAX(view->first_seq, 1), high = MIN(to, view->last_seq), step = 0;
     *ret = 0;
@@ -173,17 +173,17 @@ static enum err find_last_stored_by(struct view *view, uint64_t to, uint64_t ind
  * messages that were stored up to that index, so its seq is that of the last of them. */
 static enum err derive_seq_from_index(struct changes_lookup *lookup, struct why *why)
 {
-    struct msg_position *at = &lookup->at;
+    struct msg_position *position = &lookup->position;
     struct range deleted_range;
     bool is_deleted = false;
-    enum err err = find_last_stored_by(&lookup->view, MSG_SEQ_MAX, at->index, &at->seq, why);
+    enum err err = find_last_seq_at_index(&lookup->view, MSG_SEQ_MAX, position->index, &position->seq, why);
 
     /* If deleted seqs follow, move past them too, so that they are not reported twice. The reader knows of the deletes
-     * up to its log index, and read_deletes sends it the later ones. */
+     * up to its log index, and read_deletes_and_edits sends it the later ones. */
     if (err == OK)
-        err = view_find_deleted_range(&lookup->view, at->seq + 1, &is_deleted, &deleted_range, why);
+        err = view_find_deleted_range(&lookup->view, position->seq + 1, &is_deleted, &deleted_range, why);
     if (is_deleted)
-        at->seq = deleted_range.end;
+        position->seq = deleted_range.end;
     return err;
 }
 
@@ -192,25 +192,25 @@ static enum err derive_seq_from_index(struct changes_lookup *lookup, struct why 
 static enum err check_unchanged(struct changes_lookup *lookup, bool *ret, struct why *why)
 {
     struct view *view = &lookup->view;
-    const struct msg_position *at = &lookup->at;
+    const struct msg_position *position = &lookup->position;
     *ret = false;
 
     /* The test needs the channel row, and a valid seq after the reader's. */
-    if (!view->exists || at->seq == MSG_SEQ_MAX)
+    if (!view->exists || position->seq == MSG_SEQ_MAX)
         return OK;
 
     /* Each delete and edit writes the channel row, and so raises its log index. The row may also show seqs that the
      * reader lacks. */
-    bool row_is_newer = view->row.log_index > at->index || view->row.last_seq > at->seq;
+    bool row_is_newer = view->row.log_index > position->index || view->row.last_seq > position->seq;
     if (row_is_newer)
         return OK;
 
     /* A send does not write the channel row, so look for a message after the reader's last one. */
     struct row_message row;
-    enum err err =
-        store_get_message(view->store, view->snapshot, view->slot, view->channel, at->seq + 1, &view->scratch, &row);
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, position->seq + 1,
+                                     &view->scratch, &row);
     *ret = err == ERR_NOT_FOUND;
-    return err == OK || err == ERR_NOT_FOUND ? OK : view_fault(view, err, "a message", at->seq + 1, why);
+    return err == OK || err == ERR_NOT_FOUND ? OK : view_fault(view, err, "a message", position->seq + 1, why);
 }
 
 /* ---- deletes ------------------------------------------------------------------------------------ */
@@ -232,13 +232,13 @@ static enum err load_slot_state(struct changes_lookup *lookup, struct why *why)
  * the reader to drop them, and to start again at seq 0. */
 static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *why)
 {
-    struct msg_position *at = &lookup->at;
+    struct msg_position *position = &lookup->position;
     struct view *view = &lookup->view;
     enum err err = load_slot_state(lookup, why);
-    if (err != OK || lookup->state.last_forget_index <= at->index)
+    if (err != OK || lookup->state.last_forget_index <= position->index)
         return err;
 
-    /* Find the last seq of the forgotten channel. at->seq is not enough, because a client can also hold later messages
+    /* Find the last seq of the forgotten channel. position->seq is not enough, because a client can also hold later messages
      * that it has sent itself. The slot keeps that seq under a pseudonym of the channel, made with name_key.
      * forget_seq_base returns it, if the slot's own starting seq (slot_base) is left out. That function reads through a
      * struct msg, so give it one with this query's snapshot. */
@@ -247,8 +247,8 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
     err = forget_seq_base(&snapshot_reader, view->slot, view->channel, lookup->state.name_key, /* slot_base */ 0,
                           &forgotten_last_seq, why);
 
-    add_deleted_seqs(lookup, 1, MAX(forgotten_last_seq, at->seq));
-    at->seq = 0;
+    add_deleted_seqs(lookup, 1, MAX(forgotten_last_seq, position->seq));
+    position->seq = 0;
     return err;
 }
 
@@ -261,7 +261,7 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     struct row_message row;
     /* A message after the reader's position will come as a new message, in its current version, so its edit need not be
      * sent. The exception is a query that asks only for the newest messages, which may leave this one out. */
-    if (seq > lookup->at.seq && !lookup->query->newest)
+    if (seq > lookup->position.seq && !lookup->query->newest)
         return OK;
 
     /* If the message is not found, it was deleted after the edit. Normally the reader learns that from the record of
@@ -294,32 +294,32 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
  * index of its last edit. */
 static enum err add_scanned_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t edit_index)
 {
-    const struct msg_position *at = &lookup->at;
+    const struct msg_position *position = &lookup->position;
     /* The scan began at the log index scan_index. Afterwards the reader continues in the delete log from there, so a
      * later edit can normally wait for its record.
      *
      * It cannot if the query has a limit (through_index is not 0). Suppose that a message was edited at 40 and 90, the
      * scan began at 50, and the limit is 70. The scan sees only the edit at 90, and the delete log from 50 to 70 has
      * neither. The reader would keep the text from before 40, so the scan must send the message. */
-    bool is_sent_after_scan = edit_index > at->scan_index && lookup->query->through_index == 0;
-    bool is_needed = edit_index > at->index && !is_sent_after_scan;
+    bool is_sent_after_scan = edit_index > position->scan_index && lookup->query->through_index == 0;
+    bool is_needed = edit_index > position->index && !is_sent_after_scan;
     lookup->bytes += sizeof(struct range); /* the row that was read counts even if nothing is sent */
     return is_needed ? add_edited_message(lookup, seq, edit_index) : OK;
 }
 
 /* Serves a reader that is so far behind that the delete records which it needs may have expired. Instead of records, it
  * gets all deleted ranges and all edited messages of the channel, in seq order. This scan can take several queries: if
- * the answer becomes full, `more` is set, and the next query continues after at->scan_seq. */
+ * the answer becomes full, `more` is set, and the next query continues after position->scan_seq. */
 static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
-    struct msg_position *at = &lookup->at;
-    uint64_t from_seq = at->scan_seq + 1;
+    struct msg_position *position = &lookup->position;
+    uint64_t from_seq = position->scan_seq + 1;
 
     /* When a scan begins, note the current log index. Later deletes may hit seqs that the scan has already passed, so
      * the reader will go on with the delete log from this index. */
-    if (at->scan_seq == 0)
-        at->scan_index = view->applied.index;
+    if (position->scan_seq == 0)
+        position->scan_index = view->applied.index;
 
     struct store_iter *deleted_ranges =
         rows_iter_deleted(view_rows(view), from_seq, MSG_SEQ_MAX, /* descending */ false);
@@ -333,7 +333,7 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
     enum err err = OK;
     while (err == OK && (has_deleted_range || has_edit)) {
         /* An answer takes at least one item, so that the reader always makes progress. */
-        bool has_taken_item = at->scan_seq >= from_seq;
+        bool has_taken_item = position->scan_seq >= from_seq;
         lookup->change->more = has_taken_item && is_full(lookup);
         if (lookup->change->more)
             break;
@@ -343,19 +343,19 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
         if (range_is_next) {
             const struct row_deleted *row = store_iter_deleted_row(deleted_ranges);
             add_deleted_seqs(lookup, MAX(row->start, from_seq), row->end);
-            at->scan_seq = row->end;
+            position->scan_seq = row->end;
             has_deleted_range = store_iter_next(deleted_ranges);
         } else {
-            at->scan_seq = store_iter_number(edits);
-            err = add_scanned_edit(lookup, at->scan_seq, store_iter_edit(edits)->log_index);
+            position->scan_seq = store_iter_number(edits);
+            err = add_scanned_edit(lookup, position->scan_seq, store_iter_edit(edits)->log_index);
             has_edit = store_iter_next(edits);
         }
     }
 
     /* The scan is complete, so the reader has all deletes and edits up to the log index at which it began. */
     if (!lookup->change->more) {
-        at->index = at->scan_index;
-        at->scan_seq = 0;
+        position->index = position->scan_index;
+        position->scan_seq = 0;
     }
 
     enum err ranges_err = store_iter_done(deleted_ranges), edits_err = store_iter_done(edits);
@@ -366,7 +366,8 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
 
 /* Adds a delete to the answer: as a record if the query wants records, otherwise only its ranges. *capacity is that
  * of change->records. */
-static void add_delete_record(struct changes_lookup *lookup, const struct row_delete_record *row, uint32_t *capacity)
+static void add_delete_record(struct changes_lookup *lookup, const struct row_delete_record *row,
+                              uint32_t *records_capacity)
 {
     struct msg_change *change = lookup->change;
     bool wants_record = lookup->query->wants_records;
@@ -377,8 +378,8 @@ static void add_delete_record(struct changes_lookup *lookup, const struct row_de
         return;
 
     struct msg_delete_record *records = (struct msg_delete_record *)change->records; /* const only for callers */
-    if (change->records_count == *capacity)
-        records = arena_grow(lookup->arena, records, change->records_count, capacity, sizeof(*records));
+    if (change->records_count == *records_capacity)
+        records = arena_grow(lookup->arena, records, change->records_count, records_capacity, sizeof(*records));
     struct msg_delete_record *record = &records[change->records_count++];
     delete_record_copy(lookup->arena, lookup->view.slot, row, record);
     change->records = records;
@@ -390,18 +391,18 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     uint32_t records_capacity = 0;
-    if (lookup->at.index >= lookup->through_index)
+    if (lookup->position.index >= lookup->through_index)
         return OK;
 
     struct store_iter *iter = store_iter_delete_log(view->store, view->snapshot, view->slot, &view->channel,
-                                                    lookup->at.index + 1, lookup->through_index);
+                                                    lookup->position.index + 1, lookup->through_index);
     enum err err = OK;
     for (uint32_t records_read = 0; err == OK && store_iter_next(iter); records_read++) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
 
         /* An answer takes at least one record, so that the reader always makes progress. */
-        bool is_at_limit = records_read == RECORDS_MAX || lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
-        lookup->change->more = is_at_limit || (records_read > 0 && is_full(lookup));
+        bool is_at_count_limit = records_read == RECORDS_MAX || lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
+        lookup->change->more = is_at_count_limit || (records_read > 0 && is_full(lookup));
         if (lookup->change->more)
             break;
 
@@ -410,7 +411,7 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
             err = add_edited_message(lookup, row->ranges[0].start, row->log_index);
         else if (!record_is_note(row)) /* a note records a request that found nothing to delete */
             add_delete_record(lookup, row, &records_capacity);
-        lookup->at.index = row->log_index;
+        lookup->position.index = row->log_index;
     }
 
     enum err iter_err = store_iter_done(iter);
@@ -424,11 +425,11 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
 static bool may_have_deletes_or_edits(const struct changes_lookup *lookup)
 {
     const struct row_channel *row = &lookup->view.row;
-    return row->deleted_count + row->edited_count > 0 && row->log_index > lookup->at.index;
+    return row->deleted_count + row->edited_count > 0 && row->log_index > lookup->position.index;
 }
 
 /* Adds the deletes that the delete log cannot supply: those below its floor, and those of a forgotten channel. */
-static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why *why)
+static enum err add_changes_without_records(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     if (view->last_seq == 0) /* the channel does not exist, or has never had a message */
@@ -439,7 +440,7 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
     /* If the reader's log index is below the floor, records that it needs may be gone. So send all deleted ranges and
      * edits of the channel instead. When this scan is complete, it advances the reader's log index. */
     enum err err = load_slot_state(lookup, why);
-    if (err == OK && lookup->state.floor.index > lookup->at.index)
+    if (err == OK && lookup->state.floor.index > lookup->position.index)
         err = scan_deleted_and_edited(lookup, why);
 
     /* Stop if the answer is full, or if the scan has brought the reader up to date. */
@@ -448,7 +449,7 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
 
     /* A scan can take many queries, and leaves the reader at the log index at which it began. If the floor has passed
      * that index meanwhile, records may be missing again. Set `more`, so that the next query starts another scan. */
-    if (lookup->state.floor.index > lookup->at.index) {
+    if (lookup->state.floor.index > lookup->position.index) {
         lookup->change->more = true;
         return OK;
     }
@@ -456,7 +457,7 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
     /* The slot has forgotten some channel since the reader's position. It may have been an earlier channel with this
      * name, whose messages the reader still holds. A new channel continues after the old one's seqs. So tell the reader
      * to drop all seqs before the first visible message, or all seqs if there is none (first_seq is 0). */
-    if (lookup->state.last_forget_index > lookup->at.index)
+    if (lookup->state.last_forget_index > lookup->position.index)
         add_deleted_seqs(lookup, 1, view->first_seq == 0 ? view->last_seq : view->first_seq - 1);
     return OK;
 }
@@ -464,9 +465,9 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
 /* Phase 1: adds the deletes and edits since the reader's position. If `more` is not set afterwards, the reader has all
  * of them up to through_index. Also sets change->start, the position before the first delete record. A stream
  * sends an answer as several events, and derives their positions from it. */
-static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
+static enum err read_deletes_and_edits(struct changes_lookup *lookup, struct why *why)
 {
-    struct msg_position *at = &lookup->at;
+    struct msg_position *position = &lookup->position;
 
     /* An answer has the current version of each edited message, even if it becomes full and ends at an earlier log
      * index. If the reader's next query went to a replica that lags, it could get an older version again. To prevent
@@ -474,21 +475,21 @@ static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
      * channel row is far enough, because each delete and edit writes that row. It is capped at through_index, because
      * the answer reports no later entry. */
     if (may_have_deletes_or_edits(lookup))
-        at->seen_index = MAX(at->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
+        position->seen_index = MAX(position->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
-    enum err err = add_unrecorded_deletes(lookup, why);
+    enum err err = add_changes_without_records(lookup, why);
     if (lookup->change->more) {
-        lookup->change->start = *at;
+        lookup->change->start = *position;
         return err;
     }
 
     /* No scan is in progress, and the delete log has the rest. */
-    at->scan_seq = 0;
-    lookup->change->start = *at;
+    position->scan_seq = 0;
+    lookup->change->start = *position;
     if (err == OK && may_have_deletes_or_edits(lookup))
         err = read_records(lookup, why);
     if (!lookup->change->more)
-        at->index = MAX(at->index, lookup->through_index);
+        position->index = MAX(position->index, lookup->through_index);
     return err;
 }
 
@@ -498,16 +499,16 @@ static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
 static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why *why)
 {
     struct msg_change *change = lookup->change;
-    struct msg_position *at = &lookup->at;
+    struct msg_position *position = &lookup->position;
     struct msg_page page;
-    if (at->seq >= to)
+    if (position->seq >= to)
         return OK;
 
     change->more = lookup->bytes >= lookup->max_bytes;
     if (change->more)
         return OK;
 
-    const struct msg_page_query query = {.from_seq = at->seq + 1,
+    const struct msg_page_query query = {.from_seq = position->seq + 1,
                                          .to_seq = to,
                                          .limit = lookup->query->limit,
                                          .max_bytes = lookup->max_bytes - lookup->bytes};
@@ -525,28 +526,28 @@ static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why
     change->messages = page.messages;
     change->messages_count = page.messages_count;
     change->more = page.more;
-    at->seq = page.more ? page.next_seq - 1 : to;
+    position->seq = page.more ? page.next_seq - 1 : to;
     return OK;
 }
 
 /* For a query with `newest`: moves the position past all messages except the newest `limit`, and reports the seqs
  * that are left out in change->gap. */
-static enum err leave_gap(struct changes_lookup *lookup, struct why *why)
+static enum err skip_to_newest_messages(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
-    uint64_t limit = lookup->query->limit, seq = 0;
+    uint64_t limit = lookup->query->limit, last_left_out_seq = 0;
 
     /* Each seq up to last_seq is either deleted or a visible message. */
     bool all_messages_fit = view->last_seq - view->row.deleted_count <= limit;
-    bool new_seqs_fit = lookup->at.seq + limit >= view->last_seq;
+    bool new_seqs_fit = lookup->position.seq + limit >= view->last_seq;
     if (all_messages_fit || new_seqs_fit)
         return OK;
 
     /* Find the newest of the messages that are left out: number limit + 1, counted from the end. */
-    enum err err = view_find_newest(view, limit + 1, &seq, why);
-    if (err == OK && seq > lookup->at.seq) {
-        lookup->change->gap = (struct range){MAX(lookup->at.seq + 1, view->first_seq), seq};
-        lookup->at.seq = seq;
+    enum err err = view_find_nth_newest(view, limit + 1, &last_left_out_seq, why);
+    if (err == OK && last_left_out_seq > lookup->position.seq) {
+        lookup->change->gap = (struct range){MAX(lookup->position.seq + 1, view->first_seq), last_left_out_seq};
+        lookup->position.seq = last_left_out_seq;
     }
     return err;
 }
@@ -558,9 +559,9 @@ static enum err read_messages(struct changes_lookup *lookup, struct why *why)
     uint64_t to_seq = view->last_seq;
     enum err err = OK;
     if (lookup->through_index < view->applied.index)
-        err = find_last_stored_by(view, to_seq, lookup->through_index, &to_seq, why);
+        err = find_last_seq_at_index(view, to_seq, lookup->through_index, &to_seq, why);
     if (err == OK && lookup->query->newest)
-        err = leave_gap(lookup, why);
+        err = skip_to_newest_messages(lookup, why);
     return err == OK ? read_page(lookup, to_seq, why) : err;
 }
 
@@ -575,9 +576,9 @@ static void remove_duplicate_edits(struct changes_lookup *lookup)
     if (change->messages_count == 0)
         return;
 
-    struct range sent = {change->messages[0].seq, change->messages[change->messages_count - 1].seq};
+    struct range new_seqs = {change->messages[0].seq, change->messages[change->messages_count - 1].seq};
     for (uint32_t i = 0; i < change->edited_count; i++)
-        if (lookup->edited[i].seq < sent.start || lookup->edited[i].seq > sent.end)
+        if (lookup->edited[i].seq < new_seqs.start || lookup->edited[i].seq > new_seqs.end)
             lookup->edited[kept_count++] = lookup->edited[i];
     change->edited_count = kept_count;
 }
@@ -595,7 +596,7 @@ static void normalize_position(struct msg_position *position)
 static enum err finish_answer(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
 {
     struct msg_change *change = lookup->change;
-    struct msg_position *at = &lookup->at;
+    struct msg_position *position = &lookup->position;
 
     /* An answer reports deletes as whole records, or as plain ranges in `deleted`. Sort these ranges, and remove the
      * seqs that the records already cover. */
@@ -605,13 +606,13 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
         lookup->deleted = range_list_without(&lookup->deleted, &lookup->covered_by_records, lookup->arena);
 
     normalize_position(&change->start);
-    normalize_position(at);
+    normalize_position(position);
     remove_duplicate_edits(lookup);
-    change->next = *at;
+    change->next = *position;
 
-    bool is_new_reader = reader->position.history != at->history; /* it has given history 0 */
+    bool is_new_reader = reader->position.history != position->history; /* it has given history 0 */
     bool has_deletes_or_edits = lookup->deleted.count > 0 || change->records_count > 0 || change->edited_count > 0;
-    bool has_new_seqs = at->seq > change->start.seq;
+    bool has_new_seqs = position->seq > change->start.seq;
     change->is_changed = is_new_reader || has_deletes_or_edits || has_new_seqs || change->more;
     if (!change->is_changed)
         return OK;
@@ -638,7 +639,7 @@ static enum err read_changes(struct changes_lookup *lookup, const struct msg_rea
         err = derive_seq_from_index(lookup, why);
 
     if (err == OK)
-        err = read_deletes(lookup, why);
+        err = read_deletes_and_edits(lookup, why);
     if (err == OK && !lookup->change->more)
         err = read_messages(lookup, why);
     return err == OK ? finish_answer(lookup, reader, why) : err;
@@ -666,7 +667,7 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
     lookup->edited_capacity = 0;
 
     /* A reader without a position holds nothing. It needs no earlier delete, and so starts at through_index. */
-    lookup->at =
+    lookup->position =
         given->history != 0 ? *given : (struct msg_position){.history = history, .index = lookup->through_index};
 
     /* A replica that is behind the reader sends nothing: it may still have a message that the reader has dropped. */

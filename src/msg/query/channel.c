@@ -21,7 +21,7 @@ static enum err describe_channel(const struct view *view, struct arena *arena, s
     struct holds holds;
     enum err err = view_read_holds(view, arena, &holds, why);
     if (err == OK)
-        view_channel(view, &holds, arena, ret);
+        view_describe_channel(view, &holds, arena, ret);
     return err;
 }
 
@@ -46,7 +46,7 @@ enum err msg_get_damaged_channel(struct msg *msg, struct channel channel, struct
     if (err != OK)
         return err;
 
-    err = view_load_readable(&view, why);
+    err = view_load_bounds_before_damage(&view, why);
     if (err == OK)
         err = describe_channel(&view, arena, ret, why);
     view_close(&view);
@@ -79,13 +79,13 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
 
         if (count == capacity)
             channels = arena_grow(arena, channels, count, &capacity, sizeof(*channels));
-        err = view_load_row(view, store_iter_channel(iter), store_iter_channel_row(iter), why);
+        err = view_move_with_row(view, store_iter_channel(iter), store_iter_channel_row(iter), why);
         /* ERR_CORRUPT means that the channel's last message is damaged. With accepts_damaged, the caller wants the
          * channel listed anyway, as it was at its last readable message. */
         if (err == ERR_CORRUPT && query->accepts_damaged)
-            err = view_load_readable(view, why);
+            err = view_load_bounds_before_damage(view, why);
         if (err == OK) {
-            view_channel(view, &holds, arena, &channels[count]);
+            view_describe_channel(view, &holds, arena, &channels[count]);
             bytes += sizeof(*channels) + channels[count].channel.id.len;
             count++;
         }

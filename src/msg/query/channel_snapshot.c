@@ -56,7 +56,7 @@ static void set_bounds(struct view *view, struct found_message last)
     view->first_seq = is_all_deleted ? 0 : row->first_deleted_end + 1;
 }
 
-enum err view_load_row(struct view *view, struct channel channel, const struct row_channel *row, struct why *why)
+enum err view_move_with_row(struct view *view, struct channel channel, const struct row_channel *row, struct why *why)
 {
     view->channel = channel;
     view->exists = true;
@@ -64,7 +64,7 @@ enum err view_load_row(struct view *view, struct channel channel, const struct r
     return view_load_bounds(view, why);
 }
 
-enum err view_load_readable(struct view *view, struct why *why)
+enum err view_load_bounds_before_damage(struct view *view, struct why *why)
 {
     /* Asking the store for the last message at or before a seq fails if that message is damaged. If 1-7 can be read
      * and the last message, 8, cannot, it succeeds up to seq 7 and fails for every seq from 8 on. Find that border by
@@ -276,15 +276,15 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
     uint64_t deleted_seqs = 0, ranges_count = 0;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     while (store_iter_next(iter)) {
-        struct range found = {store_iter_number(iter), store_iter_deleted_row(iter)->end};
-        deleted_seqs += range_overlap(range, found);
+        struct range deleted_range = {store_iter_number(iter), store_iter_deleted_row(iter)->end};
+        deleted_seqs += range_overlap(range, deleted_range);
         ranges_count++;
 
         /* Too many deleted ranges: count only up to here. There is a message between any two of them, so the result is
          * at least MSG_UNREAD_EXACT_MAX. */
-        if (ranges_count > MSG_UNREAD_EXACT_MAX && found.end < range.end) {
+        if (ranges_count > MSG_UNREAD_EXACT_MAX && deleted_range.end < range.end) {
             *ret_is_lower_bound = true;
-            range.end = found.end;
+            range.end = deleted_range.end;
             break;
         }
     }
@@ -308,16 +308,16 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
 
-        /* If the search continues upward, it does so at `next`. As a shortcut, skip the rest of the channel's longest
+        /* If the search continues upward, it does so at next_low. As a shortcut, skip the rest of the channel's longest
          * deleted range if `middle` is inside it. */
         struct range longest = view->row.longest_deleted;
         bool is_in_longest = middle >= longest.start && middle <= longest.end;
-        uint64_t next = is_in_longest ? longest.end + 1 : middle + 1;
+        uint64_t next_low = is_in_longest ? longest.end + 1 : middle + 1;
         if (err == ERR_NOT_FOUND || message.seq < low) {
-            low = next; /* all of [low, middle] are deleted */
+            low = next_low; /* all of [low, middle] are deleted */
         } else if (message.timestamp_ms < time_ms) {
             found_seq = message.seq;
-            low = next;
+            low = next_low;
         } else {
             high = message.seq - 1;
         }
@@ -327,7 +327,7 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
     return OK;
 }
 
-enum err view_find_newest(struct view *view, uint64_t n, uint64_t *ret_seq, struct why *why)
+enum err view_find_nth_newest(struct view *view, uint64_t n, uint64_t *ret_seq, struct why *why)
 {
     /* Walk down over the deleted ranges. All seqs between two of them are messages, so no message is read. The
      * wanted message is the `remaining`-th visible one, counting down from seq `high`. */
@@ -336,10 +336,10 @@ enum err view_find_newest(struct view *view, uint64_t n, uint64_t *ret_seq, stru
         rows_iter_deleted(view_rows(view), view->first_seq, view->last_seq, /* descending */ true);
     while (store_iter_next(iter)) {
         const struct row_deleted *deleted_range = store_iter_deleted_row(iter);
-        uint64_t visible_count = high - deleted_range->end;
-        if (visible_count >= remaining)
+        uint64_t messages_above_range = high - deleted_range->end;
+        if (messages_above_range >= remaining)
             break;
-        remaining -= visible_count;
+        remaining -= messages_above_range;
         high = deleted_range->start - 1;
     }
 
@@ -356,7 +356,8 @@ enum err view_read_holds(const struct view *view, struct arena *arena, struct ho
     return err;
 }
 
-void view_channel(const struct view *view, const struct holds *holds, struct arena *arena, struct msg_channel *ret)
+void view_describe_channel(const struct view *view, const struct holds *holds, struct arena *arena,
+                           struct msg_channel *ret)
 {
     const struct hold *hold = holds_covering(holds, view->channel);
 

@@ -72,11 +72,11 @@ enum { PROGRESS_BYTES = 256 * 1024, ROW_OVERHEAD_BYTES = 100 };
 struct channel_check_walk {
     struct channel channel;
     uint8_t id[CHANNEL_ID_MAX_BYTES];
-    struct row_channel row;
-    bool exists;
+    struct row_channel channel_row;
+    bool has_channel_row;
     struct store_iter *deleted_ranges; /* owned */
     bool has_next_deleted_range;
-    struct row_deleted deleted_range;
+    struct row_deleted next_deleted_range;
     uint64_t next_seq; /* the seq that must follow */
     struct totals totals;
     uint64_t last_timestamp_ms, last_message_id;
@@ -151,18 +151,18 @@ static enum err loop_or_iter_error(const struct row_check *check, enum err err, 
 /* If the walk is exactly at last_seq of the channel row, compares its running totals with those in that row. */
 static void check_totals_if_at_channel_last_seq(struct row_check *check, struct channel_check_walk *walk)
 {
-    if (walk->next_seq - 1 != walk->row.last_seq)
+    if (walk->next_seq - 1 != walk->channel_row.last_seq)
         return;
     walk->has_reached_channel_last_seq = true;
-    if (!totals_is_equal(walk->totals, walk->row.totals_at_last))
-        report_inconsistency(check, walk->channel, "totals of the channel row at %" PRIu64, walk->row.last_seq);
+    if (!totals_is_equal(walk->totals, walk->channel_row.totals_at_last))
+        report_inconsistency(check, walk->channel, "totals of the channel row at %" PRIu64, walk->channel_row.last_seq);
 }
 
-static void next_deleted_range(struct channel_check_walk *walk)
+static void read_next_deleted_range(struct channel_check_walk *walk)
 {
     walk->has_next_deleted_range = walk->deleted_ranges != NULL && store_iter_next(walk->deleted_ranges);
     if (walk->has_next_deleted_range)
-        walk->deleted_range = *store_iter_deleted_row(walk->deleted_ranges);
+        walk->next_deleted_range = *store_iter_deleted_row(walk->deleted_ranges);
 }
 
 /* Begins the check of a channel, at seq 1. After success, call end_walk. */
@@ -176,25 +176,26 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     walk->channel = (struct channel){channel.type, bytes_of(walk->id, channel.id.len)};
 
     enum err err =
-        store_get_channel(check->store, check->snapshot, check->slot, walk->channel, &check->value, &walk->row);
+        store_get_channel(check->store, check->snapshot, check->slot, walk->channel, &check->value, &walk->channel_row);
     if (err == ERR_NOT_FOUND) {
         report_inconsistency(check, walk->channel, "rows without a channel row");
-        walk->row = (struct row_channel){0};
+        walk->channel_row = (struct row_channel){0};
     } else if (err != OK) {
         return set_read_error(check, err, "channels", why);
     }
-    walk->exists = err == OK;
+    walk->has_channel_row = err == OK;
 
     /* Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
      * ranges, so deleted_count must include them. */
-    uint64_t skipped_seqs = skipped_in(walk->row.skipped, (struct range){1, MSG_SEQ_MAX});
-    if (skipped_seqs > walk->row.deleted_count)
+    uint64_t skipped_seqs = skipped_in(walk->channel_row.skipped, (struct range){1, MSG_SEQ_MAX});
+    if (skipped_seqs > walk->channel_row.deleted_count)
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped_seqs);
-    walk->row.retention = walk->row.skipped = BYTES_NONE; /* these slices point into check->value, which is reused */
+    walk->channel_row.retention = walk->channel_row.skipped =
+        BYTES_NONE; /* these slices point into check->value, which is reused */
 
     walk->deleted_ranges = store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX,
                                               /* descending */ false);
-    next_deleted_range(walk);
+    read_next_deleted_range(walk);
 
     /* The channel row has the running totals at its last_seq, and the walk compares them when it gets there. That is
      * now if last_seq is 0, as in a row that was written before the first message. */
@@ -205,7 +206,7 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
 /* Checks the current deleted range against the seqs before it, and moves the walk past it. */
 static void walk_deleted_range(struct row_check *check, struct channel_check_walk *walk)
 {
-    const struct row_deleted *deleted_range = &walk->deleted_range;
+    const struct row_deleted *deleted_range = &walk->next_deleted_range;
     /* The range must begin exactly at next_seq. It must not follow another range directly, because the two would have
      * been merged. */
     if (deleted_range->start > deleted_range->end || deleted_range->start < walk->next_seq) {
@@ -232,7 +233,7 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
     walk->next_seq = deleted_range->end + 1;
 
     check_totals_if_at_channel_last_seq(check, walk);
-    next_deleted_range(walk);
+    read_next_deleted_range(walk);
 }
 
 /* Moves to the next row of the index of edited messages, and returns whether it describes this edit. */
@@ -255,7 +256,7 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     if (!next_edit_matches(walk->edits, seq, edit))
         report_inconsistency(check, walk->channel, "the index lacks the edit of message %" PRIu64, seq);
     /* An edit also writes the channel row, so the row cannot be older than the edit. */
-    if (edit->log_index > walk->row.log_index)
+    if (edit->log_index > walk->channel_row.log_index)
         report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
 
     /* The excess is the edited message minus the original one: 4 bytes if it grew from 10 to 14. Running totals count
@@ -276,7 +277,7 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
                          const struct row_message *row, struct hash128 hash)
 {
     /* Each seq before this message must be an earlier message, or be in a deleted range. */
-    while (walk->has_next_deleted_range && walk->deleted_range.start <= seq)
+    while (walk->has_next_deleted_range && walk->next_deleted_range.start <= seq)
         walk_deleted_range(check, walk);
     if (seq < walk->next_seq) {
         report_inconsistency(check, walk->channel, "message %" PRIu64 " lies inside a deleted range", seq);
@@ -316,27 +317,28 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
     while (walk->has_next_deleted_range)
         walk_deleted_range(check, walk);
 
-    if (walk->exists && !walk->has_reached_channel_last_seq) {
+    if (walk->has_channel_row && !walk->has_reached_channel_last_seq) {
         report_inconsistency(check, walk->channel, "rows end at %" PRIu64 ", the channel row says %" PRIu64,
-                             walk->next_seq - 1, walk->row.last_seq);
+                             walk->next_seq - 1, walk->channel_row.last_seq);
     }
-    if (walk->deleted_count != walk->row.deleted_count || walk->deleted_bytes != walk->row.deleted_bytes) {
+    if (walk->deleted_count != walk->channel_row.deleted_count ||
+        walk->deleted_bytes != walk->channel_row.deleted_bytes) {
         report_inconsistency(check, walk->channel, "%" PRIu64 " seqs in deleted ranges, the channel row says %" PRIu64,
-                             walk->deleted_count, walk->row.deleted_count);
+                             walk->deleted_count, walk->channel_row.deleted_count);
     }
 
     /* To save searches, the channel row has copies of the first and of the longest deleted range. The walk has
      * recomputed both in expected_row. */
-    struct range stored = walk->row.longest_deleted, found = walk->expected_row.longest_deleted;
+    struct range stored = walk->channel_row.longest_deleted, found = walk->expected_row.longest_deleted;
     bool has_same_longest = found.start == stored.start && found.end == stored.end;
-    if (walk->expected_row.first_deleted_end != walk->row.first_deleted_end || !has_same_longest)
+    if (walk->expected_row.first_deleted_end != walk->channel_row.first_deleted_end || !has_same_longest)
         report_inconsistency(check, walk->channel, "the channel row names other deleted ranges");
 
-    if (walk->row.log_index > check->applied.index)
+    if (walk->channel_row.log_index > check->applied.index)
         report_inconsistency(check, walk->channel, "the channel row is above the applied index");
-    if (walk->edited_count != walk->row.edited_count) {
+    if (walk->edited_count != walk->channel_row.edited_count) {
         report_inconsistency(check, walk->channel, "%" PRIu64 " edited messages, the channel row says %" PRIu64,
-                             walk->edited_count, walk->row.edited_count);
+                             walk->edited_count, walk->channel_row.edited_count);
     }
 
     enum err err = store_iter_done(walk->deleted_ranges), edits_err = store_iter_done(walk->edits);
@@ -528,8 +530,8 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
 
 /* Checks that the index which `iter` reads has expected_rows rows. An index needs this check because it is not part of
  * the digest. `name` names the index in error texts. Closes iter. */
-static enum err check_index(struct row_check *check, struct store_iter *iter, uint64_t expected_rows, const char *name,
-                            struct why *why)
+static enum err check_index_row_count(struct row_check *check, struct store_iter *iter, uint64_t expected_rows,
+                                      const char *name, struct why *why)
 {
     enum err err = OK;
     uint64_t count = 0;
@@ -758,14 +760,14 @@ static enum err run_check(struct row_check *check, struct why *why)
 
     /* The digest does not cover indexes. Compare their sizes with the rows that were counted above. */
     if (err == OK)
-        err = check_index(check, store_iter_delete_index(check->store, check->snapshot, check->slot),
-                          check->ret->delete_records, "index of the delete log", why);
+        err = check_index_row_count(check, store_iter_delete_index(check->store, check->snapshot, check->slot),
+                                    check->ret->delete_records, "index of the delete log", why);
     if (err == OK)
-        err = check_index(check, store_iter_slot_edits(check->store, check->snapshot, check->slot),
-                          check->edited_messages, "index of edited messages", why);
+        err = check_index_row_count(check, store_iter_slot_edits(check->store, check->snapshot, check->slot),
+                                    check->edited_messages, "index of edited messages", why);
     if (err == OK)
-        err = check_index(check, store_iter_delete_blocks(check->store, check->snapshot, check->slot),
-                          check->expected_seq_index_rows, "index of deleted seqs", why);
+        err = check_index_row_count(check, store_iter_delete_blocks(check->store, check->snapshot, check->slot),
+                                    check->expected_seq_index_rows, "index of deleted seqs", why);
 
     if (err == OK)
         err = check_dedup(check, &state, why);

@@ -70,17 +70,17 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
         iter = store_iter_delete_log(msg->store, snapshot, query->slot, query->channel, after_index + 1, UINT64_MAX);
     while (iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
-        bool is_wanted = matches_query(query, row);
+        bool is_match = matches_query(query, row);
 
-        /* Stop if the page is full. Also stop after RECORDS_READ_MAX records, wanted or not, so that a narrow filter
+        /* Stop if the page is full. Also stop after RECORDS_READ_MAX records, matching or not, so that a narrow filter
          * cannot make one query read the whole log. */
-        bool is_full = bytes > MSG_LIST_MAX_BYTES || (is_wanted && count == limit);
+        bool is_full = bytes > MSG_LIST_MAX_BYTES || (is_match && count == limit);
         more = is_full || records_read == RECORDS_READ_MAX;
         if (more)
             break;
         records_read++;
 
-        if (is_wanted) {
+        if (is_match) {
             if (count == capacity)
                 records = arena_grow(arena, records, count, &capacity, sizeof(*records));
             delete_record_copy(arena, query->slot, row, &records[count++]);

@@ -47,7 +47,7 @@ struct feed_walk {
     struct slot_state state;
     struct feed_progress progress;
     struct feed_event *events;
-    uint32_t count, capacity;
+    uint32_t events_count, events_capacity;
     uint64_t bytes;
     bool needs_scan;
 };
@@ -56,14 +56,14 @@ struct feed_walk {
 
 static bool is_full(const struct feed_walk *walk)
 {
-    return walk->bytes >= walk->query->max_bytes || walk->count >= FEED_ITEMS_MAX;
+    return walk->bytes >= walk->query->max_bytes || walk->events_count >= FEED_ITEMS_MAX;
 }
 
 static void add_event(struct feed_walk *walk, struct feed_event event)
 {
-    if (walk->count == walk->capacity)
-        walk->events = arena_grow(walk->arena, walk->events, walk->count, &walk->capacity, sizeof(event));
-    walk->events[walk->count++] = event;
+    if (walk->events_count == walk->events_capacity)
+        walk->events = arena_grow(walk->arena, walk->events, walk->events_count, &walk->events_capacity, sizeof(event));
+    walk->events[walk->events_count++] = event;
 
     walk->bytes += EVENT_BYTES + event.channel.id.len + event.ranges_count * sizeof(struct range);
     if (event.message != NULL)
@@ -92,7 +92,7 @@ static bool may_match(struct feed_filter filter, struct channel channel)
 /* Whether the batch already has a FEED_EDIT for this message. */
 static bool batch_has_edit(const struct feed_walk *walk, uint64_t message_id)
 {
-    for (uint32_t i = 0; i < walk->count; i++)
+    for (uint32_t i = 0; i < walk->events_count; i++)
         if (walk->events[i].kind == FEED_EDIT && walk->events[i].message->message_id == message_id)
             return true;
     return false;
@@ -209,7 +209,7 @@ static bool collect_change(void *arg, const struct recent_change *change)
 }
 
 /* Adds the event for the delete record at log index `index`, and moves the reader's log index there. */
-static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why *why)
+static enum err add_recent_delete(struct feed_walk *walk, uint64_t index, struct why *why)
 {
     struct view *view = &walk->view;
     struct row_delete_record row;
@@ -226,7 +226,7 @@ static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why
 }
 
 /* Adds an event for each message of a change that the reader lacks, until the batch is full. */
-static enum err follow_messages(struct feed_walk *walk, const struct recent_change *change, struct why *why)
+static enum err add_recent_messages(struct feed_walk *walk, const struct recent_change *change, struct why *why)
 {
     struct view *view = &walk->view;
     enum err err = view_move_to_channel(view, change->channel, why);
@@ -261,14 +261,14 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
 
 /* Turns the recent changes that collect_change has chosen into events, until the batch is full. Advances the reader's
  * log index to the last entry whose events are all in the batch. */
-static enum err follow_changes(struct feed_walk *walk, const struct collected_changes *collected, struct why *why)
+static enum err add_recent_changes(struct feed_walk *walk, const struct collected_changes *collected, struct why *why)
 {
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < collected->count && !is_full(walk); i++) {
         const struct recent_change *change = &collected->changes[i];
         walk->progress.index = change->index - 1; /* the earlier entries are complete; this one may not fit */
         bool is_delete = change->count == 0;      /* `count` is the number of new messages */
-        err = is_delete ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
+        err = is_delete ? add_recent_delete(walk, change->index, why) : add_recent_messages(walk, change, why);
     }
 
     /* If everything has fit, the reader has all that it needs up to through_index, the last entry that was examined. */
@@ -284,9 +284,12 @@ static enum err follow_changes(struct feed_walk *walk, const struct collected_ch
 static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
 {
     struct feed_scan *scan = &walk->progress.scan;
-    *scan = (struct feed_scan){(uint8_t)phase, scan->repairs, walk->view.slot, .target = scan->target,
+    *scan = (struct feed_scan){.phase = (uint8_t)phase,
+                               .repairs = scan->repairs,
+                               .slot = walk->view.slot,
+                               .target = scan->target,
                                .last_forget_index = scan->last_forget_index};
-    walk->progress.at = (struct channel){0};
+    walk->progress.scan_channel = (struct channel){0};
     if (phase == FEED_NO_SCAN)
         walk->progress = (struct feed_progress){.index = scan->target};
 }
@@ -307,15 +310,16 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
         iter = store_iter_delete_log(view->store, view->snapshot, view->slot, /* channel */ NULL, after_index + 1,
                                      scan->target);
 
-    bool more = false;
+    bool is_at_limit = false;
     enum err err = OK;
-    for (uint32_t records_read = 1; err == OK && !more && iter != NULL && store_iter_next(iter); records_read++) {
+    for (uint32_t records_read = 1; err == OK && !is_at_limit && iter != NULL && store_iter_next(iter);
+         records_read++) {
         err = add_record(walk, store_iter_delete_record(iter), why);
         scan->number = store_iter_number(iter); /* the record's log index */
-        more = is_full(walk) || records_read == walk->query->max_items;
+        is_at_limit = is_full(walk) || records_read == walk->query->max_items;
     }
 
-    if (!more)
+    if (!is_at_limit)
         begin_phase(walk, FEED_CHANNELS);
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err != OK)
@@ -337,51 +341,51 @@ static enum err close_channels(struct feed_walk *walk, struct store_iter *iter, 
     return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", walk->view.slot);
 }
 
-/* Sets walk->progress.at to the name of the channel at which the scan stands, because a cursor stores only its number
+/* Sets walk->progress.scan_channel to the name of the channel at which the scan stands, because a cursor stores only its number
  * (scan.number). If that channel no longer exists, restarts the phase CHANNELS. */
 static enum err find_scan_channel_name(struct feed_walk *walk, struct why *why)
 {
     struct store_iter *iter = open_channels(walk, walk->query->filter, /* after */ (struct channel){0});
-    while (walk->progress.at.id.len == 0 && store_iter_next(iter))
+    while (walk->progress.scan_channel.id.len == 0 && store_iter_next(iter))
         if (store_iter_channel_row(iter)->number == walk->progress.scan.number)
-            walk->progress.at = copy_channel(walk, store_iter_channel(iter));
+            walk->progress.scan_channel = copy_channel(walk, store_iter_channel(iter));
 
-    if (walk->progress.at.id.len == 0)
+    if (walk->progress.scan_channel.id.len == 0)
         begin_phase(walk, FEED_CHANNELS);
     return close_channels(walk, iter, why);
 }
 
 /* The next channels of a scan: for each one, the query for its changes and its channel number. */
 struct channel_batch {
-    struct msg_reader *starts;
+    struct msg_reader *readers;
     uint64_t *numbers;
     uint32_t count;
 };
 
-/* Prepares the input of msg_get_changes for the phase CHANNELS: the next channels, at most max_items. ret->starts[i]
+/* Prepares the input of msg_get_changes for the phase CHANNELS: the next channels, at most max_items. ret->readers[i]
  * names a channel and the position after which its changes are wanted. ret->numbers[i] is its channel number. */
 static enum err list_next_channels(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
     const struct feed_progress *progress = &walk->progress;
-    ret->starts = arena_alloc(walk->arena, query->max_items * sizeof(*ret->starts));
+    ret->readers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->readers));
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
 
-    /* If the previous query stopped in the middle of a channel (progress->at), finish that channel first, from the
+    /* If the previous query stopped in the middle of a channel (progress->scan_channel), finish that channel first, from the
      * saved position. If that query finished the channel, it has zeroed the position, including its history. */
-    if (progress->at.id.len > 0 && progress->scan.position.history != 0) {
-        ret->starts[0] =
-            (struct msg_reader){.channel = copy_channel(walk, progress->at), .position = progress->scan.position};
+    if (progress->scan_channel.id.len > 0 && progress->scan.position.history != 0) {
+        ret->readers[0] = (struct msg_reader){.channel = copy_channel(walk, progress->scan_channel),
+                                              .position = progress->scan.position};
         ret->numbers[ret->count++] = progress->scan.number;
     }
 
-    /* Add the channels after progress->at. For each, ask for all changes after the reader's log index. */
-    struct store_iter *iter = open_channels(walk, query->filter, progress->at);
+    /* Add the channels after progress->scan_channel. For each, ask for all changes after the reader's log index. */
+    struct store_iter *iter = open_channels(walk, query->filter, progress->scan_channel);
     while (ret->count < query->max_items && store_iter_next(iter)) {
-        ret->starts[ret->count] = (struct msg_reader){.channel = copy_channel(walk, store_iter_channel(iter)),
-                                                      .position = {query->history, .index = progress->index},
-                                                      .is_by_index = true};
+        ret->readers[ret->count] = (struct msg_reader){.channel = copy_channel(walk, store_iter_channel(iter)),
+                                                       .position = {query->history, .index = progress->index},
+                                                       .is_by_index = true};
         ret->numbers[ret->count++] = store_iter_channel_row(iter)->number;
     }
     return close_channels(walk, iter, why);
@@ -389,7 +393,7 @@ static enum err list_next_channels(struct feed_walk *walk, struct channel_batch 
 
 /* For the phase CHANNELS: turns the changes of one channel into events, and records how far the scan has come. `number`
  * is the channel number. */
-static void add_channel_events(struct feed_walk *walk, struct channel channel, uint64_t number,
+static void add_channel_events(struct feed_walk *walk, struct channel channel, uint64_t channel_number,
                                const struct msg_change *change)
 {
     /* Without `repairs`, the phase RECORDS has already sent the deletes and edits. */
@@ -400,20 +404,22 @@ static void add_channel_events(struct feed_walk *walk, struct channel channel, u
                                                 .ranges = change->deleted,
                                                 .ranges_count = change->deleted_count});
         for (uint32_t i = 0; i < change->edited_count; i++)
-            add_event(walk,
-                      (struct feed_event){
-                          .kind = FEED_EDIT, .channel = channel, .number = number, .message = &change->edited[i]});
+            add_event(walk, (struct feed_event){.kind = FEED_EDIT,
+                                                .channel = channel,
+                                                .number = channel_number,
+                                                .message = &change->edited[i]});
     }
 
     for (uint32_t i = 0; i < change->messages_count; i++)
-        add_event(walk,
-                  (struct feed_event){
-                      .kind = FEED_MESSAGE, .channel = channel, .number = number, .message = &change->messages[i]});
+        add_event(walk, (struct feed_event){.kind = FEED_MESSAGE,
+                                            .channel = channel,
+                                            .number = channel_number,
+                                            .message = &change->messages[i]});
 
     /* If the channel has more changes, the next query continues in it at change->next. Otherwise the position is
      * zeroed, and the next query begins with the following channel. */
-    walk->progress.at = channel;
-    walk->progress.scan.number = number;
+    walk->progress.scan_channel = channel;
+    walk->progress.scan.number = channel_number;
     walk->progress.scan.position = change->more ? change->next : (struct msg_position){0};
 }
 
@@ -424,10 +430,10 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     struct feed_scan *scan = &walk->progress.scan;
     struct channel_batch batch;
 
-    /* scan->number and progress.at are the number and the name of the channel at which the previous query stopped
+    /* scan->number and progress.scan_channel are the number and the name of the channel at which the previous query stopped
      * (number 0: none yet). The scan continues by name. But a client that resumes from a cursor has only the number, so
      * look the name up. */
-    bool lacks_name = scan->number != 0 && walk->progress.at.id.len == 0;
+    bool lacks_name = scan->number != 0 && walk->progress.scan_channel.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
         err = list_next_channels(walk, &batch, why);
@@ -437,14 +443,14 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     /* No channel is left, which normally ends the scan. But with `repairs` the reader has missed delete records. If a
      * channel was forgotten after the reader's log index, the phase NUMBERS must still tell it so. */
     if (batch.count == 0) {
-        bool has_forgotten = scan->repairs && walk->state.last_forget_index > walk->progress.index;
-        begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
+        bool may_have_missed_forget = scan->repairs && walk->state.last_forget_index > walk->progress.index;
+        begin_phase(walk, may_have_missed_forget ? FEED_NUMBERS : FEED_NO_SCAN);
         return OK;
     }
 
     struct msg_changes_query changes_query = {.slot = query->slot,
                                               .history = query->history,
-                                              .readers = batch.starts,
+                                              .readers = batch.readers,
                                               .readers_count = batch.count,
                                               .limit = FEED_ITEMS_MAX,
                                               .max_bytes = query->max_bytes,
@@ -456,10 +462,10 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
         /* msg_get_changes rejects a position that is from another history of the cluster, or ahead of this replica. */
         if (changes.items[i].err != OK || changes.items[i].is_behind)
             return why_set(why, ERR_BAD_PARAMETER, "'cursor' has an invalid position in slot %u", query->slot);
-        add_channel_events(walk, batch.starts[i].channel, batch.numbers[i], &changes.items[i]);
+        add_channel_events(walk, batch.readers[i].channel, batch.numbers[i], &changes.items[i]);
 
         /* Stop at the first channel whose changes did not all fit, because the scan can save only one position. */
-        if (changes.items[i].more || walk->count >= FEED_ITEMS_MAX)
+        if (changes.items[i].more || walk->events_count >= FEED_ITEMS_MAX)
             break;
     }
     return err;
@@ -470,7 +476,7 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
  *
  * It ignores the filter. The reader drops every channel whose number is not listed, and it may have got some of its
  * channels from a feed with another filter. */
-static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why *why)
+static enum err list_numbers_in_use(struct feed_walk *walk, struct buf *ret, struct why *why)
 {
     /* A channel number is built like a message id, from slot 0 and the log index of the entry that has created the
      * channel. The sentinel is the lowest number that the next entry could assign. */
@@ -497,22 +503,22 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
      * list ends with a sentinel, which closes the last gap. One query sends at most GAPS_PER_ITEM gaps for each item
      * that it may return. */
     struct buf list = BUF_INIT;
-    enum err err = list_numbers(walk, &list, why);
-    const uint64_t *numbers = (const void *)list.data;
-    size_t numbers_count = list.len / sizeof(*numbers);
-    size_t batch_count = MIN(numbers_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
+    enum err err = list_numbers_in_use(walk, &list, why);
+    const uint64_t *used_numbers = (const void *)list.data;
+    size_t used_count = list.len / sizeof(*used_numbers);
+    size_t batch_count = MIN(used_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
 
     struct range *gaps = arena_alloc(walk->arena, batch_count * sizeof(*gaps));
-    uint32_t count = 0;
+    uint32_t gaps_count = 0;
     for (size_t i = 0; i < batch_count; i++) {
-        if (numbers[i] > scan->number + 1)
-            gaps[count++] = (struct range){scan->number + 1, numbers[i] - 1};
-        scan->number = MAX(scan->number, numbers[i]);
+        if (used_numbers[i] > scan->number + 1)
+            gaps[gaps_count++] = (struct range){scan->number + 1, used_numbers[i] - 1};
+        scan->number = MAX(scan->number, used_numbers[i]);
     }
 
-    if (count > 0)
-        add_event(walk, (struct feed_event){.kind = FEED_FORGET, .ranges = gaps, .ranges_count = count});
-    if (batch_count == numbers_count)
+    if (gaps_count > 0)
+        add_event(walk, (struct feed_event){.kind = FEED_FORGET, .ranges = gaps, .ranges_count = gaps_count});
+    if (batch_count == used_count)
         begin_phase(walk, FEED_NO_SCAN);
     buf_done(&list);
     return err;
@@ -527,11 +533,11 @@ static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
     struct collected_changes collected = {.walk = walk, .through_index = walk->view.applied.index};
 
     /* Two things must reach back to the reader's log index: the recent changes (otherwise recent_visit returns false),
-     * and the delete log, from which follow_changes reads the details of each delete. */
-    bool has_records = walk->state.floor.index <= walk->progress.index;
-    if (has_records && recent_visit(walk->msg->recent, walk->view.slot, walk->progress.index, collected.through_index,
-                                    collect_change, &collected))
-        return follow_changes(walk, &collected, why);
+     * and the delete log, from which add_recent_changes reads the details of each delete. */
+    bool delete_log_reaches_reader = walk->state.floor.index <= walk->progress.index;
+    if (delete_log_reaches_reader && recent_visit(walk->msg->recent, walk->view.slot, walk->progress.index,
+                                                  collected.through_index, collect_change, &collected))
+        return add_recent_changes(walk, &collected, why);
 
     /* A reader can scan only one slot at a time, so the caller may forbid a new scan. In that case, needs_scan tells
      * the caller that this slot still waits for one. */
@@ -593,8 +599,8 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
     struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .progress = query->progress};
-    /* progress.at is the channel at which a scan has stopped. Copy it: the answer must not point into the query. */
-    walk.progress.at = copy_channel(&walk, walk.progress.at);
+    /* progress.scan_channel is the channel at which a scan has stopped. Copy it: the answer must not point into the query. */
+    walk.progress.scan_channel = copy_channel(&walk, walk.progress.scan_channel);
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)
         return err;
@@ -606,7 +612,7 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
     bool more = walk.progress.index < applied_index || walk.progress.scan.phase != FEED_NO_SCAN;
     if (err == OK)
         *ret = (struct feed_batch){.events = walk.events,
-                                   .count = walk.count,
+                                   .count = walk.events_count,
                                    .next = walk.progress,
                                    .more = more,
                                    .needs_scan = walk.needs_scan,

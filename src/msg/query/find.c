@@ -111,8 +111,8 @@ struct picker {
     uint32_t messages_count, messages_capacity;
     uint64_t bytes;
     struct deleted_ranges deleted_ranges;
-    struct ranges deleted;
-    uint64_t next_seq; /* 0 until the answer is full; then the seq at which the next answer starts */
+    struct ranges deleted_seqs; /* the requested seqs that are deleted */
+    uint64_t next_seq;          /* 0 until the answer is full; then the seq at which the next answer starts */
 };
 
 /* Adds a message to the answer. If the answer is full, sets next_seq instead. The first message fits at any size. */
@@ -137,16 +137,16 @@ static void add_message(struct picker *picker, uint64_t seq, const struct row_me
 static void picker_fill_page(const struct picker *picker, struct msg_page *ret)
 {
     struct range *deleted = NULL;
-    if (picker->deleted.count != 0) {
-        deleted = arena_alloc(picker->arena, picker->deleted.count * sizeof(*deleted));
-        memcpy(deleted, picker->deleted.items, picker->deleted.count * sizeof(*deleted));
+    if (picker->deleted_seqs.count != 0) {
+        deleted = arena_alloc(picker->arena, picker->deleted_seqs.count * sizeof(*deleted));
+        memcpy(deleted, picker->deleted_seqs.items, picker->deleted_seqs.count * sizeof(*deleted));
     }
 
     *ret = (struct msg_page){
         .messages = picker->messages,
         .messages_count = picker->messages_count,
         .deleted = deleted,
-        .deleted_count = (uint32_t)picker->deleted.count,
+        .deleted_count = (uint32_t)picker->deleted_seqs.count,
         .first_seq = picker->view->first_seq,
         .last_seq = picker->view->last_seq,
         .more = picker->next_seq != 0,
@@ -170,7 +170,7 @@ static enum err pick_seq(struct picker *picker, uint64_t seq, struct why *why)
     if (deleted_ranges_has(&picker->deleted_ranges, seq)) {
         bool is_skipped = skipped_in(view->row.skipped, (struct range){seq, seq}) != 0;
         if (!is_skipped)
-            ranges_add(&picker->deleted, seq, seq);
+            ranges_add(&picker->deleted_seqs, seq, seq);
         return OK;
     }
 
@@ -184,7 +184,7 @@ static enum err pick_seq(struct picker *picker, uint64_t seq, struct why *why)
 static void picker_init(struct picker *picker, struct view *view, struct arena *arena)
 {
     *picker = (struct picker){.view = view, .arena = arena};
-    ranges_init(&picker->deleted);
+    ranges_init(&picker->deleted_seqs);
 }
 
 /* Frees the picker, and fills *ret if err is OK. Returns the first error. */
@@ -192,10 +192,10 @@ static enum err picker_end(struct picker *picker, enum err err, struct msg_page 
 {
     enum err ranges_err = deleted_ranges_close(&picker->deleted_ranges);
     if (err == OK && ranges_err != OK)
-        err = view_fault(picker->view, ranges_err, "deleted ranges", 1, why);
+        err = view_fault(picker->view, ranges_err, "deleted ranges", /* seq: unknown */ 1, why);
     if (err == OK)
         picker_fill_page(picker, ret);
-    ranges_done(&picker->deleted);
+    ranges_done(&picker->deleted_seqs);
     return err;
 }
 
@@ -209,21 +209,21 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
 
     /* Sort a copy of the seqs, because pick_seq needs them in ascending order. */
     uint32_t count = query->seqs_count;
-    uint64_t *sorted = arena_alloc(arena, count * sizeof(*sorted));
+    uint64_t *sorted_seqs = arena_alloc(arena, count * sizeof(*sorted_seqs));
     if (count != 0) {
-        memcpy(sorted, query->seqs, count * sizeof(*sorted));
-        qsort(sorted, count, sizeof(*sorted), compare_u64s);
+        memcpy(sorted_seqs, query->seqs, count * sizeof(*sorted_seqs));
+        qsort(sorted_seqs, count, sizeof(*sorted_seqs), compare_u64s);
     }
 
     struct picker picker;
     picker_init(&picker, &view, arena);
     for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++) {
-        bool is_repeated = i > 0 && sorted[i] == sorted[i - 1];
+        bool is_repeated = i > 0 && sorted_seqs[i] == sorted_seqs[i - 1];
 
         /* A full answer sets picker->next_seq, which ends this loop. The client then asks again with that seq in
          * query->number, and already has the seqs below it. */
-        if (sorted[i] >= query->number && !is_repeated)
-            err = pick_seq(&picker, sorted[i], why);
+        if (sorted_seqs[i] >= query->number && !is_repeated)
+            err = pick_seq(&picker, sorted_seqs[i], why);
     }
 
     err = picker_end(&picker, err, ret, why);
@@ -267,31 +267,32 @@ static int compare_names(const void *left, const void *right)
 static enum err pick_by_scan(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;
-    struct bytes *names = arena_alloc(picker->arena, query->names_count * sizeof(*names));
-    memcpy(names, query->names, query->names_count * sizeof(*names));
-    qsort(names, query->names_count, sizeof(*names), compare_names); /* for bsearch */
+    struct bytes *sorted_names = arena_alloc(picker->arena, query->names_count * sizeof(*sorted_names));
+    memcpy(sorted_names, query->names, query->names_count * sizeof(*sorted_names));
+    qsort(sorted_names, query->names_count, sizeof(*sorted_names), compare_names); /* for bsearch */
 
     /* Read one page of messages, down from query->number, where the previous answer has stopped (0: from the
      * newest). The page has its own arena, because only the matches are kept. */
     const struct msg_page_query page_query = {
         .to_seq = query->number, .limit = MSG_SCAN_MAX, .descending = true, .max_bytes = MSG_SCAN_MAX_BYTES};
     struct msg_page page = {0};
-    struct arena arena;
-    arena_init(&arena);
-    enum err err = view_get_page(view, &page_query, &arena, &page, why);
+    struct arena page_arena;
+    arena_init(&page_arena);
+    enum err err = view_get_page(view, &page_query, &page_arena, &page, why);
 
     /* Keep the matches. If the answer becomes full, add_message sets picker->next_seq to the seq to continue at. */
     for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {
         const struct msg_message *message = &page.messages[i];
         const struct bytes *name = &message->body.client_msg_no;
-        if (name->len == 0 || bsearch(name, names, query->names_count, sizeof(*names), compare_names) == NULL)
+        if (name->len == 0 ||
+            bsearch(name, sorted_names, query->names_count, sizeof(*sorted_names), compare_names) == NULL)
             continue;
 
         const struct row_message row = {
             .message_id = message->message_id, .timestamp_ms = message->timestamp_ms, .body = message->body};
         add_message(picker, message->seq, &row);
     }
-    arena_done(&arena);
+    arena_done(&page_arena);
 
     /* If the answer had room for all matches, the next query continues where the page has ended. */
     if (picker->next_seq == 0)

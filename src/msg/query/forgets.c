@@ -25,7 +25,7 @@ struct channel_to_forget {
     struct channel channel;
     struct bytes selected_user; /* one of the selector's users who has written in the channel; empty: none */
     struct bytes *users;        /* the channel's other users */
-    uint32_t count, capacity;
+    uint32_t users_count, users_capacity;
     bool has_more_users; /* the channel has more users than one command can name */
 };
 
@@ -33,13 +33,13 @@ struct forget_planner {
     const struct msg_forgets_query *query;
     struct view view;
     struct arena *arena;
-    uint32_t channels_max;                       /* limit of the channels that one plan examines */
-    struct channel_to_forget *first, **list_end; /* in arena */
-    struct holds holds;                          /* in arena */
-    struct map *by_name;                         /* owned; channel_key -> struct channel_to_forget */
+    uint32_t channels_max;                                  /* limit of the channels that one plan examines */
+    struct channel_to_forget *candidates, **candidates_end; /* in arena */
+    struct holds holds;                                     /* in arena */
+    struct map *candidates_by_name;                         /* owned; channel_key -> struct channel_to_forget */
 };
 
-/* Returns the key of a channel in by_name. It is valid until `space` changes. */
+/* Returns the key of a channel in candidates_by_name. It is valid until `space` changes. */
 static struct bytes channel_key(struct channel channel, struct buf *space)
 {
     buf_clear(space);
@@ -65,23 +65,23 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
 
     /* A send does not write the channel row, so load the real last seq. If it differs from the row's, the channel has
      * new messages and is no candidate. */
-    enum err err = view_load_row(&planner->view, channel, row, why);
+    enum err err = view_move_with_row(&planner->view, channel, row, why);
     if (err != OK || planner->view.last_seq != row->last_seq)
         return err;
 
     struct buf key = BUF_INIT;
     struct channel_to_forget *candidate = arena_alloc(planner->arena, sizeof(*candidate));
     *candidate = (struct channel_to_forget){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
-    *planner->list_end = candidate;
-    planner->list_end = &candidate->next;
-    map_put(planner->by_name, channel_key(channel, &key), candidate);
+    *planner->candidates_end = candidate;
+    planner->candidates_end = &candidate->next;
+    map_put(planner->candidates_by_name, channel_key(channel, &key), candidate);
     buf_done(&key);
     return OK;
 }
 
 /* Finds the candidates among the next channels of the slot. If it stops at channels_max, sets ret->more and
  * ret->last. */
-static enum err find_channels(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
+static enum err find_candidates(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     const struct view *view = &planner->view;
     const struct selection *selection = &planner->query->selection;
@@ -109,7 +109,7 @@ static enum err find_channels(struct forget_planner *planner, struct msg_forgets
 
 /* Finds the candidates for a job that selects by user. The user rows of those users lead to their channels, so the
  * other channels are not read. If rows remain for another plan, sets ret->more and ret->last. */
-static enum err find_channels_of_users(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
+static enum err find_candidates_by_user(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     struct view *view = &planner->view;
     const struct msg_selection_query query = {.slot = view->slot,
@@ -140,13 +140,13 @@ static enum err find_channels_of_users(struct forget_planner *planner, struct ms
 /* Appends a user to those that the candidate's command will name. from_uid must outlive the plan. */
 static void add_user(struct arena *arena, struct channel_to_forget *candidate, struct bytes from_uid)
 {
-    if (candidate->count == candidate->capacity) {
+    if (candidate->users_count == candidate->users_capacity) {
         /* Most channels have two users. arena_grow doubles the capacity, so 1 gives a first array of two. */
-        candidate->capacity = MAX(candidate->capacity, 1);
-        candidate->users =
-            arena_grow(arena, candidate->users, candidate->count, &candidate->capacity, sizeof(*candidate->users));
+        candidate->users_capacity = MAX(candidate->users_capacity, 1);
+        candidate->users = arena_grow(arena, candidate->users, candidate->users_count, &candidate->users_capacity,
+                                      sizeof(*candidate->users));
     }
-    candidate->users[candidate->count++] = from_uid;
+    candidate->users[candidate->users_count++] = from_uid;
 }
 
 static bool is_selected_user(const struct selection *selection, struct bytes from_uid)
@@ -159,7 +159,7 @@ static bool is_selected_user(const struct selection *selection, struct bytes fro
 
 /* Collects the users who have written in each candidate, so that its FORGET command can remove their user rows. Reads
  * the whole index of users once. */
-static enum err find_users(struct forget_planner *planner, struct why *why)
+static enum err collect_users_of_candidates(struct forget_planner *planner, struct why *why)
 {
     const struct view *view = &planner->view;
     struct buf key = BUF_INIT;
@@ -168,7 +168,8 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
     while (store_iter_next(iter)) {
         struct bytes from_uid;
         (void)store_iter_user_channel_row(iter, &from_uid);
-        struct channel_to_forget *candidate = map_find(planner->by_name, channel_key(store_iter_channel(iter), &key));
+        struct channel_to_forget *candidate =
+            map_find(planner->candidates_by_name, channel_key(store_iter_channel(iter), &key));
         if (candidate == NULL)
             continue;
 
@@ -177,7 +178,7 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
          * reserved for it. */
         if (candidate->selected_user.len == 0 && is_selected_user(&planner->query->selection, from_uid))
             candidate->selected_user = arena_copy(planner->arena, from_uid);
-        else if (candidate->count < FORGET_USERS_MAX - 1)
+        else if (candidate->users_count < FORGET_USERS_MAX - 1)
             add_user(planner->arena, candidate, arena_copy(planner->arena, from_uid));
         else
             candidate->has_more_users = true;
@@ -191,9 +192,10 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
 /* Makes a FORGET command for each candidate that the job may forget. */
 static void make_commands(const struct forget_planner *planner, struct msg_forgets *ret)
 {
-    struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands));
+    struct command_forget *commands =
+        arena_zero(planner->arena, map_count(planner->candidates_by_name) * sizeof(*commands));
     ret->commands = commands;
-    for (struct channel_to_forget *candidate = planner->first; candidate != NULL; candidate = candidate->next) {
+    for (struct channel_to_forget *candidate = planner->candidates; candidate != NULL; candidate = candidate->next) {
         /* If the job selects by user, skip a channel in which none of its users has written. */
         if (planner->query->selection.from_uid.len > 0 && candidate->selected_user.len == 0)
             continue;
@@ -210,13 +212,13 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
         commands[ret->count++] = (struct command_forget){.channel = candidate->channel,
                                                          .planned_at = planner->view.applied.index,
                                                          .users = candidate->users,
-                                                         .users_count = candidate->count,
+                                                         .users_count = candidate->users_count,
                                                          .has_more_users = candidate->has_more_users};
     }
 }
 
 /* Reads the slot's applied index and legal holds, and chooses how many channels the plan examines. */
-static enum err read_slot(struct forget_planner *planner, struct why *why)
+static enum err prepare_planner(struct forget_planner *planner, struct why *why)
 {
     struct view *view = &planner->view;
     struct slot_state state;
@@ -240,25 +242,25 @@ enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query
         .query = query,
         .view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot},
         .arena = arena,
-        .list_end = &planner.first,
-        .by_name = map_new()};
+        .candidates_end = &planner.candidates,
+        .candidates_by_name = map_new()};
     struct view *view = &planner.view;
     store_value_init(&view->value);
     store_value_init(&view->scratch);
     *ret = (struct msg_forgets){0};
 
-    enum err err = read_slot(&planner, why);
+    enum err err = prepare_planner(&planner, why);
     if (err == OK && query->selection.from_uid.len > 0)
-        err = find_channels_of_users(&planner, ret, why);
+        err = find_candidates_by_user(&planner, ret, why);
     else if (err == OK)
-        err = find_channels(&planner, ret, why);
-    if (err == OK && planner.first != NULL)
-        err = find_users(&planner, why);
+        err = find_candidates(&planner, ret, why);
+    if (err == OK && planner.candidates != NULL)
+        err = collect_users_of_candidates(&planner, why);
     if (err == OK)
         make_commands(&planner, ret);
 
     ret->applied_index = view->applied.index;
-    map_free(planner.by_name, NULL);
+    map_free(planner.candidates_by_name, NULL);
     view_close(view);
     return err;
 }

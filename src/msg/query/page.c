@@ -549,7 +549,7 @@ static enum err move_to_channel(struct view *view, struct msg *msg, const struct
     err = view_load_bounds(view, why);
     if (err == ERR_CORRUPT && query->lists_damaged) {
         *ret_has_damaged_tail = true;
-        return view_load_readable(view, why);
+        return view_load_bounds_before_damage(view, why);
     }
     return err;
 }

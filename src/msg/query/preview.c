@@ -60,7 +60,7 @@ static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why 
 
     uint64_t first_kept_seq = view->last_seq + 1;
     if (keep > 0) {
-        enum err err = view_find_newest(view, keep, &first_kept_seq, why);
+        enum err err = view_find_nth_newest(view, keep, &first_kept_seq, why);
         if (err != OK)
             return err;
     }

@@ -111,7 +111,7 @@ static enum err plan_max_messages(struct limits_plan *plan, struct why *why)
     if (!retention_is_exceeded(visible_count(plan->view), plan->limits.max_messages))
         return OK;
 
-    enum err err = view_find_newest(plan->view, plan->limits.max_messages, &oldest_kept_seq, why);
+    enum err err = view_find_nth_newest(plan->view, plan->limits.max_messages, &oldest_kept_seq, why);
     if (err == OK)
         plan_delete(plan, oldest_kept_seq - 1, "max_messages", /* is_size_limit */ true);
     return err;
@@ -729,7 +729,7 @@ static enum err count_rule_in_channels(struct view *view, const struct msg_rules
         if (query->is_one_channel && channel.id.len > query->rule.channel_prefix.len)
             break;
 
-        err = view_load_row(view, channel, store_iter_channel_row(iter), why);
+        err = view_move_with_row(view, channel, store_iter_channel_row(iter), why);
         if (err == OK)
             err = count_rule_in_channel(view, query, ret, why);
         if (channels_read == SCAN_CHECKS_MAX)

@@ -43,13 +43,13 @@ bool view_move_cached(struct view *view, struct msg *msg, struct channel channel
 /* Sets the bounds of the view's channel, by reading its last message. They stay 0 if it does not exist. */
 MUST_USE enum err view_load_bounds(struct view *view, struct why *why);
 /* Sets the bounds of a channel whose last message is damaged, from the last message before the damage. */
-MUST_USE enum err view_load_readable(struct view *view, struct why *why);
+MUST_USE enum err view_load_bounds_before_damage(struct view *view, struct why *why);
 /*
  * Moves an open view to a channel whose row the caller has read, and loads the bounds. The slices of row must outlive
  * the view.
  */
-MUST_USE enum err view_load_row(struct view *view, struct channel channel, const struct row_channel *row,
-                                struct why *why);
+MUST_USE enum err view_move_with_row(struct view *view, struct channel channel, const struct row_channel *row,
+                                     struct why *why);
 void view_close(struct view *view);
 
 /* Returns the view's channel in the form that the searches of msg/inner.h take. The result borrows from the view. */
@@ -71,7 +71,7 @@ MUST_USE enum err view_find_deleted_range(struct view *view, uint64_t seq, bool 
 MUST_USE enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_t time_ms, uint64_t *ret_seq,
                                    struct why *why);
 /* Finds the seq of the n-th newest visible message. n is from 1 to the number of visible messages. */
-MUST_USE enum err view_find_newest(struct view *view, uint64_t n, uint64_t *ret_seq, struct why *why);
+MUST_USE enum err view_find_nth_newest(struct view *view, uint64_t n, uint64_t *ret_seq, struct why *why);
 
 /* Like msg_get_page, for a view whose bounds are loaded. Ignores query->channel. In page.c. */
 MUST_USE enum err view_get_page(struct view *view, const struct msg_page_query *query, struct arena *arena,
@@ -85,7 +85,8 @@ MUST_USE enum err view_read_holds(const struct view *view, struct arena *arena, 
 
 /* Fills *ret with the counters and settings of the view's channel. The bounds must be loaded. `holds` has all legal
  * holds, and *ret names one that covers the channel. The strings and arrays of *ret are allocated in `arena`. */
-void view_channel(const struct view *view, const struct holds *holds, struct arena *arena, struct msg_channel *ret);
+void view_describe_channel(const struct view *view, const struct holds *holds, struct arena *arena,
+                           struct msg_channel *ret);
 
 /* Copies a message, with its strings, into arena. */
 void message_copy(struct arena *arena, uint64_t seq, const struct row_message *row, struct msg_message *ret);
