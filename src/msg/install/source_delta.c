@@ -176,8 +176,9 @@ static void sort_and_trim_window(struct delta_changes *changes)
     changes->starts_count = kept_count;
 }
 
-/* Adds a seq to changes->starts, unless an earlier window has covered it. The array has room for two windows, so
- * that it is sorted only now and then. */
+/* Adds the first seq of a deleted range to changes->starts. Ignores a seq up to window_after, whose range has been sent
+ * already. The array has room for twice CHANGES_WINDOW seqs, so that it is trimmed only when it is full, and not after
+ * each seq. */
 static void add_to_window(struct delta_changes *changes, uint64_t start)
 {
     if (start <= changes->window_after)
@@ -189,10 +190,12 @@ static void add_to_window(struct delta_changes *changes, uint64_t start)
     changes->starts[changes->starts_count++] = start;
 }
 
-/* Adds the starts of new holes and skipped seqs to the window. They have no delete records, but they are only ever
- * created at the end of a channel. So the new ones lie after last_old_seq, the last message that was stored up to the
- * base. This adds every deleted range that lies after both that message and the start of the window: sending one too
- * many does no harm. */
+/* Adds to the window the first seq of each hole and of each range of skipped seqs that was created after the base.
+ *
+ * These have no delete records, but they are only ever created at the end of a channel. So the new ones lie after
+ * last_old_seq, the last message that was stored up to the base. This simply takes all deleted ranges after that
+ * message, except those up to window_after, which have been sent. Sending a range that the receiver already has does no
+ * harm. */
 static enum err add_starts_of_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
@@ -239,8 +242,8 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
-/* Finds what has changed in a channel since the base, and stores it in source->changes, unless that already
- * describes this channel. */
+/* Fills source->changes for a channel: the seq at which its new messages begin, and the first window of its new
+ * deletes. A channel can span several chunks, so source->changes may describe it already. Then this does nothing. */
 static enum err load_changes(struct msg_source *source, struct channel channel, const struct row_channel *row,
                              struct why *why)
 {
@@ -249,7 +252,7 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     if (changes->is_loaded && channel_is_equal(loaded, channel))
         return OK;
 
-    changes->is_loaded = false;
+    changes->is_loaded = false; /* stays false if a read below fails */
     changes->max_deleted_seq = 0;
     changes->starts_count = 0;
     changes->has_more_starts = false;
@@ -340,9 +343,9 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
 {
     struct msg_source *source = writer->source;
 
-    /* Find the generation that has the dedup row: the last one that began before the message was stored. The id of a
-     * generation is the log index at which it began. After the loop, it is generations[i - 1], or has expired if i is
-     * 0. */
+    /* Find the generation that has the dedup row: the last one that began before the message was stored. They are
+     * listed oldest first, and the id of each is the log index at which it began. The loop leaves the result at
+     * generations[i - 1]. If i is 0, that generation has expired. */
     uint64_t stored_index = message_id_log_index(row->message_id);
     uint32_t i = source->state.generations_count;
     while (i > 0 && source->state.generations[i - 1].id >= stored_index)
@@ -369,8 +372,9 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
     return OK;
 }
 
-/* PART_DEDUP_ROW: adds the dedup row of the last message of the previous chunk, which had no room for it. Then
- * returns the cursor to PART_MESSAGES. */
+/* PART_DEDUP_ROW: the previous chunk ended with the message at seq writer->at.number, and had no room for its dedup
+ * row. Reads that message again to compute the key of the dedup row, and adds the dedup row. Then returns the cursor to
+ * PART_MESSAGES, which continues after that seq. */
 static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -386,10 +390,12 @@ static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channe
     return err;
 }
 
-/* Adds the messages that the receiver already has, but that were edited after the base. */
+/* Adds the messages that the receiver already has (up to last_old_seq), but that were edited after the base, until the
+ * chunk is full. writer->at.number is the seq of the last message that was sent. */
 static enum err add_edited_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
+    /* The index of edits has one row for each edited message: its seq, and the log index of its last edit. */
     struct store_iter *iter = store_iter_edits(source->store, source->snapshot, source->slot, channel,
                                                writer->at.number + 1, source->changes.last_old_seq);
     enum err err = OK;
@@ -459,16 +465,16 @@ static bool receiver_needs(const struct msg_source *source, const struct store_r
     if (row->kind == STORE_USERS_JOB)
         return row->delete_job.changed_index > source->base;
 
-    /* The end of a job or a DROP_SENDERS command may have removed user rows, and nothing says which. The receiver then
-     * removes all of its own, and needs all that are left. */
+    /* This is a user row. User rows can be removed when a delete job ends, and by the command DROP_SENDERS. If either
+     * has happened after the base, the delta cannot say which rows are gone. The receiver then removes all its user
+     * rows, and so needs the unchanged ones too. */
     bool may_have_removed_rows =
         source->job_changed_index > source->base || source->state.senders_dropped_index > source->base;
     return may_have_removed_rows || user_row_changed_index(&row->user_channel) > source->base;
 }
 
 /* Reads the rows of `range` from the cursor on, and adds those that the receiver needs. `what` names them in an error.
- * One call reads a limited number of rows, so that no iterator stays open for long. *ret_hit_read_limit says whether it has
- * reached that limit. */
+ * So that no iterator stays open for long, it stops after ROWS_PER_ITERATOR rows, and sets *ret_hit_read_limit. */
 static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range range, const char *what,
                           bool *ret_hit_read_limit, struct why *why)
 {
@@ -510,8 +516,9 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
 
     for (uint32_t i = 0; i < state->generations_count; i++) {
         uint64_t id = state->generations[i].id;
-        /* Skip a generation that had ended by the base, or that earlier chunks have sent. The id of a generation is the
-         * log index at which it began, so all its rows have a log index below the id of the next one. */
+        /* Skip a generation that has no rows above the base, or that earlier chunks have sent. The id of a generation
+         * is the log index at which it began. So if the next one has id 101, this one has rows up to log index 100, and
+         * a receiver with base 100 has them all. */
         bool is_before_base = i + 1 < state->generations_count && state->generations[i + 1].id <= source->base + 1;
         bool is_sent = id < writer->at.generation;
         if (is_before_base || is_sent || state->generations[i].rows == 0)
@@ -610,11 +617,12 @@ static enum err check_changed(struct msg_source *source, struct channel channel,
         *ret = true;
         return OK;
     }
+    /* A send does not write the channel row, so test the last message too. */
     return probe_message(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &seq, ret, why);
 }
 
-/* Adds the changed channels that follow the channel in *last_examined, and moves *last_examined along. One call reads a limited number
- * of channels, so that no iterator stays open for long. *ret_hit_read_limit says whether it has reached that limit. */
+/* Adds the changed channels that follow the channel in *last_examined, and moves *last_examined along. So that no
+ * iterator stays open for long, it stops after CHANNELS_PER_ITERATOR channels, and sets *ret_hit_read_limit. */
 static enum err add_next_channels(struct chunk_writer *writer, struct install_cursor *last_examined,
                                   bool *ret_hit_read_limit, struct why *why)
 {

@@ -10,7 +10,7 @@
  *
  * 2. New messages. They are read as a page (page.c).
  *
- * lookup->position is the position as it moves. If the answer becomes full, its flag `more` tells the reader to ask again.
+ * If the answer becomes full, its flag `more` tells the reader to ask again.
  *
  * Each delete and edit writes the channel row. So two point reads, of that row and of the next seq, show that a
  * channel has not changed.
@@ -139,10 +139,9 @@ static bool is_full(const struct changes_lookup *lookup)
 
 /* ---- the reader's position ---------------------------------------------------------------------- */
 
-/*
- * Finds the last visible seq up to `to` that was stored at or before log index `index`; 0: none. The result is usually
- * near `to`, so it uses an exponential search from there.
- */
+/* Sets *ret to the seq of the last visible message that was stored at or before log index `index`, or to 0 if there is
+ * none. Ignores the seqs above `to`. The result is usually near the end, so this searches backwards in growing
+ * steps. */
 static enum err find_last_seq_at_index(struct view *view, uint64_t to, uint64_t index, uint64_t *ret, struct why *why)
 {
     uint64_t low = MAX(view->first_seq, 1), high = MIN(to, view->last_seq), step = 0;
@@ -178,8 +177,8 @@ static enum err derive_seq_from_index(struct changes_lookup *lookup, struct why 
     bool is_deleted = false;
     enum err err = find_last_seq_at_index(&lookup->view, MSG_SEQ_MAX, position->index, &position->seq, why);
 
-    /* If deleted seqs follow, move past them too, so that they are not reported twice. The reader knows of the deletes
-     * up to its log index, and read_deletes_and_edits sends it the later ones. */
+    /* Suppose that the search has found seq 7, and 8-9 are deleted. Move on to 9, or phase 2 would report 8-9 a second
+     * time: the reader either knows of that delete already, or gets it in phase 1. */
     if (err == OK)
         err = view_find_deleted_range(&lookup->view, position->seq + 1, &is_deleted, &deleted_range, why);
     if (is_deleted)
@@ -238,10 +237,12 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
     if (err != OK || lookup->state.last_forget_index <= position->index)
         return err;
 
-    /* Find the last seq of the forgotten channel. position->seq is not enough, because a client can also hold later messages
-     * that it has sent itself. The slot keeps that seq under a pseudonym of the channel, made with name_key.
-     * forget_seq_base returns it, if the slot's own starting seq (slot_base) is left out. That function reads through a
-     * struct msg, so give it one with this query's snapshot. */
+    /* The reader must drop all seqs of the forgotten channel. They can go beyond position->seq, because a client also
+     * holds the messages that it has sent itself.
+     *
+     * The slot remembers the last seq of each forgotten channel, under a hash of its name and name_key. forget_seq_base
+     * returns that seq (0: none) plus slot_base. It takes a struct msg, but uses only the store and the snapshot in
+     * it. */
     struct msg snapshot_reader = {.store = view->store, .snapshot = view->snapshot};
     uint64_t forgotten_last_seq = 0;
     err = forget_seq_base(&snapshot_reader, view->slot, view->channel, lookup->state.name_key, /* slot_base */ 0,
@@ -252,8 +253,8 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
     return err;
 }
 
-/* Tells the reader of the edit of message `seq` at the log index edit_index. Normally this adds the message's current
- * version to change->edited. */
+/* Handles the edit of message `seq` at log index edit_index, by adding the message's current version to change->edited.
+ * Leaves the message out if the reader will get it in another way, or if it has been deleted since. */
 static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, uint64_t edit_index)
 {
     struct view *view = &lookup->view;
@@ -264,10 +265,10 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     if (seq > lookup->position.seq && !lookup->query->newest)
         return OK;
 
-    /* If the message is not found, it was deleted after the edit. Normally the reader learns that from the record of
-     * the delete. But it gets no records after through_index, and would then keep the text from before the edit. So
-     * report the seq as deleted here if the delete may be that late. Each delete writes the channel row, so this is
-     * possible only if that row is newer than through_index. */
+    /* A missing message was deleted after the edit. If the delete is at or before through_index, the reader gets it
+     * like any other. If it is later, the reader would get neither the edit nor the delete, and would keep the old
+     * text. So report the seq as deleted now if the channel row, which each delete writes, is newer than
+     * through_index. */
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     bool may_miss_delete = view->row.log_index > lookup->through_index;
     if (err == ERR_NOT_FOUND && may_miss_delete)
@@ -275,8 +276,9 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
 
-    /* If the message was edited again by through_index, send it only once, when that edit is reached. Still count a
-     * fraction of its size, so that max_bytes also limits the reads that send nothing. */
+    /* row.edit is the message's last edit. If that is a later edit within through_index, this function will be called
+     * for it too, and sends the message then. A message that is read but not sent counts with a fraction of its size,
+     * so that max_bytes also limits such reads. */
     bool is_sent_later = row.edit.log_index != edit_index && row.edit.log_index <= lookup->through_index;
     lookup->bytes += is_sent_later ? message_bytes(&row) / UNSENT_EDIT_DIVISOR : message_bytes(&row);
     if (is_sent_later)
@@ -298,9 +300,9 @@ static enum err add_scanned_edit(struct changes_lookup *lookup, uint64_t seq, ui
     /* The scan began at the log index scan_index. Afterwards the reader continues in the delete log from there, so a
      * later edit can normally wait for its record.
      *
-     * It cannot if the query has a limit (through_index is not 0). Suppose that a message was edited at 40 and 90, the
-     * scan began at 50, and the limit is 70. The scan sees only the edit at 90, and the delete log from 50 to 70 has
-     * neither. The reader would keep the text from before 40, so the scan must send the message. */
+     * The exception is a query with a limit (through_index is not 0). Suppose that a message was edited at 40 and 90,
+     * the scan began at 50, and the limit is 70. The scan sees only the edit at 90, and the delete log from 50 to 70
+     * has neither. The reader would keep the text from before 40, so the scan must send the message. */
     bool is_sent_after_scan = edit_index > position->scan_index && lookup->query->through_index == 0;
     bool is_needed = edit_index > position->index && !is_sent_after_scan;
     lookup->bytes += sizeof(struct range); /* the row that was read counts even if nothing is sent */
@@ -316,11 +318,13 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
     struct msg_position *position = &lookup->position;
     uint64_t from_seq = position->scan_seq + 1;
 
-    /* When a scan begins, note the current log index. Later deletes may hit seqs that the scan has already passed, so
-     * the reader will go on with the delete log from this index. */
+    /* scan_seq is 0 when a scan begins. Remember the current log index: later deletes may hit seqs that the scan has
+     * already passed, so after the scan the reader continues in the delete log from this index. */
     if (position->scan_seq == 0)
         position->scan_index = view->applied.index;
 
+    /* Merge two lists that ascend by seq (store_iter_number): the deleted ranges, and the edited messages. The first
+     * range can begin before from_seq, and is then sent only from there on. */
     struct store_iter *deleted_ranges =
         rows_iter_deleted(view_rows(view), from_seq, MSG_SEQ_MAX, /* descending */ false);
     struct store_iter *edits = NULL;
@@ -364,8 +368,9 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
     return err == OK ? OK : view_fault(view, err, "deleted ranges and edits", from_seq, why);
 }
 
-/* Adds a delete to the answer: as a record if the query wants records, otherwise only its ranges. *capacity is that
- * of change->records. */
+/* Adds a delete to the answer. Normally only its ranges are added, to lookup->deleted. If the query wants records, the
+ * whole record is appended to change->records instead. Its ranges then go to covered_by_records, so that finish_answer
+ * can keep the same seqs out of change->deleted. */
 static void add_delete_record(struct changes_lookup *lookup, const struct row_delete_record *row,
                               uint32_t *records_capacity)
 {
@@ -386,7 +391,8 @@ static void add_delete_record(struct changes_lookup *lookup, const struct row_de
     lookup->bytes += ITEM_OVERHEAD_BYTES + row->channel.id.len + fields_len(delete_origin_fields(&record->origin));
 }
 
-/* Adds the deletes and edits that the delete log has between the reader's position and through_index. */
+/* Adds the deletes and edits that the delete log has between the reader's position and through_index, and moves the
+ * position past each record. If they do not all fit, sets change->more, so that the reader asks again. */
 static enum err read_records(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
@@ -400,7 +406,8 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
     for (uint32_t records_read = 0; err == OK && store_iter_next(iter); records_read++) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
 
-        /* An answer takes at least one record, so that the reader always makes progress. */
+        /* The first record is taken even if the answer is full, so that the reader makes progress. Only the two limits
+         * on counts allow no exception. A scan earlier in this answer may have reached the one on edits. */
         bool is_at_count_limit = records_read == RECORDS_MAX || lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
         lookup->change->more = is_at_count_limit || (records_read > 0 && is_full(lookup));
         if (lookup->change->more)
@@ -428,7 +435,9 @@ static bool may_have_deletes_or_edits(const struct changes_lookup *lookup)
     return row->deleted_count + row->edited_count > 0 && row->log_index > lookup->position.index;
 }
 
-/* Adds the deletes that the delete log cannot supply: those below its floor, and those of a forgotten channel. */
+/* Adds the deletes and edits for which the delete log has no record under the channel's name: those up to its floor,
+ * and those of a forgotten channel. Sets change->more if this needs another query. Otherwise the delete log has all
+ * that the reader still lacks. */
 static enum err add_changes_without_records(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
@@ -462,18 +471,20 @@ static enum err add_changes_without_records(struct changes_lookup *lookup, struc
     return OK;
 }
 
-/* Phase 1: adds the deletes and edits since the reader's position. If `more` is not set afterwards, the reader has all
- * of them up to through_index. Also sets change->start, the position before the first delete record. A stream
- * sends an answer as several events, and derives their positions from it. */
+/* Phase 1: adds the deletes and edits since the reader's position, up to through_index. Sets change->more if they need
+ * another query.
+ *
+ * Also saves in change->start the position before the delete log is read. A caller that streams the answer as separate
+ * events needs it, to give each event a position from which the reader can resume. */
 static enum err read_deletes_and_edits(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *position = &lookup->position;
 
-    /* An answer has the current version of each edited message, even if it becomes full and ends at an earlier log
-     * index. If the reader's next query went to a replica that lags, it could get an older version again. To prevent
-     * that, seen_index says how far a replica must have applied the log to serve this reader. The log index of the
-     * channel row is far enough, because each delete and edit writes that row. It is capped at through_index, because
-     * the answer reports no later entry. */
+    /* Keep the reader from going back to an older text. Suppose that this answer ends at log index 50, but has a
+     * message as it was edited at 90. A replica that has applied only 60 could later send an older version. So raise
+     * seen_index, the log index that a replica must have applied to serve this reader. The channel row's log index is
+     * high enough, because each delete and edit writes that row. The answer reports no entry after through_index, so
+     * that is the upper limit. */
     if (may_have_deletes_or_edits(lookup))
         position->seen_index = MAX(position->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
@@ -483,7 +494,7 @@ static enum err read_deletes_and_edits(struct changes_lookup *lookup, struct why
         return err;
     }
 
-    /* No scan is in progress, and the delete log has the rest. */
+    /* The delete log has the rest. Clear scan_seq, in case the reader has begun a scan that it no longer needs. */
     position->scan_seq = 0;
     lookup->change->start = *position;
     if (err == OK && may_have_deletes_or_edits(lookup))
@@ -495,7 +506,8 @@ static enum err read_deletes_and_edits(struct changes_lookup *lookup, struct why
 
 /* ---- messages ----------------------------------------------------------------------------------- */
 
-/* Adds the next page of messages after the reader's position, up to seq `to`, and moves the position past them. */
+/* Adds the next page of messages after the reader's position, up to seq `to`, and the deleted seqs among them. Moves
+ * the position past the page. Sets change->more if seqs are left for another query. */
 static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why *why)
 {
     struct msg_change *change = lookup->change;
@@ -558,6 +570,7 @@ static enum err read_messages(struct changes_lookup *lookup, struct why *why)
     struct view *view = &lookup->view;
     uint64_t to_seq = view->last_seq;
     enum err err = OK;
+    /* If the snapshot is newer than through_index, lower to_seq to leave out the messages that were stored later. */
     if (lookup->through_index < view->applied.index)
         err = find_last_seq_at_index(view, to_seq, lookup->through_index, &to_seq, why);
     if (err == OK && lookup->query->newest)
@@ -592,7 +605,9 @@ static void normalize_position(struct msg_position *position)
         position->seen_index = 0;
 }
 
-/* Completes the answer for one reader: its ranges, its positions and the count of unread messages. */
+/* Completes the answer for one reader: sets the position for its next query, and decides whether there is anything to
+ * report (is_changed). If so, also fills in the deleted ranges, the channel's bounds and the count of unread
+ * messages. */
 static enum err finish_answer(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
 {
     struct msg_change *change = lookup->change;
@@ -610,9 +625,9 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
     remove_duplicate_edits(lookup);
     change->next = *position;
 
-    bool is_new_reader = reader->position.history != position->history; /* it has given history 0 */
+    bool is_new_reader = reader->position.history != position->history; /* only history 0 can differ here */
     bool has_deletes_or_edits = lookup->deleted.count > 0 || change->records_count > 0 || change->edited_count > 0;
-    bool has_new_seqs = position->seq > change->start.seq;
+    bool has_new_seqs = position->seq > change->start.seq; /* `start` is from before phase 2 */
     change->is_changed = is_new_reader || has_deletes_or_edits || has_new_seqs || change->more;
     if (!change->is_changed)
         return OK;
@@ -645,7 +660,8 @@ static enum err read_changes(struct changes_lookup *lookup, const struct msg_rea
     return err == OK ? finish_answer(lookup, reader, why) : err;
 }
 
-/* Fills *ret with the changes for one reader of the query. */
+/* Fills *ret with the changes for one reader of the query. A position that cannot be served is reported in ret->err or
+ * ret->is_behind. The result is then still OK, so that the other readers get their answers. */
 static enum err answer_reader(struct changes_lookup *lookup, const struct msg_reader *reader, struct msg_change *ret,
                               struct why *why)
 {
@@ -659,14 +675,14 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
         return OK;
     }
 
-    /* `next` is the position after the whole answer, and `start` the one before its delete records and new messages. */
+    /* Begin with an empty answer that leaves the reader where it is, and clear the state of the previous reader. */
     *ret = (struct msg_change){.start = *given, .next = *given};
     lookup->change = ret;
     lookup->deleted = lookup->covered_by_records = (struct range_list){0};
     lookup->edited = NULL;
     lookup->edited_capacity = 0;
 
-    /* A reader without a position holds nothing. It needs no earlier delete, and so starts at through_index. */
+    /* A new reader (history 0) holds nothing. It needs no earlier delete, and so starts at through_index. */
     lookup->position =
         given->history != 0 ? *given : (struct msg_position){.history = history, .index = lookup->through_index};
 
@@ -675,8 +691,8 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
     if (ret->is_behind)
         return OK;
 
-    /* Read the channel row, and try the cheap test for an unchanged channel. It needs the reader's seq, so it is not
-     * for a new reader, nor for one that has given only a log index (is_by_index). */
+    /* The cheap test for an unchanged channel needs the reader's seq. A new reader has none, and neither has one that
+     * has given only a log index (is_by_index). */
     bool is_unchanged = false;
     enum err err = view_move_to_channel(view, reader->channel, why);
     if (err == OK && given->history == history && !reader->is_by_index)
@@ -714,6 +730,8 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
     uint64_t applied_index = lookup.view.applied.index;
     lookup.through_index = query->through_index == 0 ? applied_index : MIN(query->through_index, applied_index);
 
+    /* max_bytes is for all readers together. Once it is reached, the remaining readers get no answer, which the caller
+     * sees from ret->count. */
     struct msg_change *items = arena_alloc(arena, query->readers_count * sizeof(*items));
     uint32_t count = 0;
     for (; err == OK && count < query->readers_count && lookup.bytes < lookup.max_bytes; count++)

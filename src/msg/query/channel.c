@@ -104,7 +104,8 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
 enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *query, struct arena *arena,
                            struct msg_channels *ret, struct why *why)
 {
-    /* view_open needs a channel. This view has none until collect_channels moves it to the first. */
+    /* Set up a view without a channel. collect_channels moves it to each channel in turn, and view_close frees the
+     * snapshot and both values. */
     struct view view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot};
     store_value_init(&view.value);
     store_value_init(&view.scratch);

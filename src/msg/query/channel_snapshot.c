@@ -152,9 +152,9 @@ enum err view_open(struct msg *msg, struct channel channel, struct view *ret, st
 
 enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why)
 {
-    /* heads_epoch rises whenever all rows of a slot are replaced. The view remembers it, so that view_move_cached never
-     * mixes an old snapshot with heads that were cached after a replacement. Read it before taking the snapshot, or a
-     * replacement between the two steps would go unnoticed. */
+    /* heads_epoch rises whenever all rows of a slot are replaced. view_move_cached uses a cached head only if the epoch
+     * is still that of the view. Read the epoch before taking the snapshot. Otherwise a replacement between the two
+     * steps would give the view the old rows with the new epoch. */
     *ret = (struct view){.store = msg->store, .slot = slot, .heads_epoch = atomic_load(&msg->heads_epoch)};
     ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
@@ -272,7 +272,8 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
     if (has_few_ranges_to_read(view, range.start))
         return view_count(view, range, ret, ranges_read, why);
 
-    /* Add up the deleted seqs in `range`, to subtract them from its length. */
+    /* An exact count may take too long. So go up through a limited number of deleted ranges, and subtract their seqs
+     * from the length of the part of `range` that was covered. */
     uint64_t deleted_seqs = 0, ranges_count = 0;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     while (store_iter_next(iter)) {
@@ -308,8 +309,8 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
 
-        /* If the search continues upward, it does so at next_low. As a shortcut, skip the rest of the channel's longest
-         * deleted range if `middle` is inside it. */
+        /* If the search continues upward, it need not test seqs that are known to be deleted. The channel row has the
+         * longest deleted range, so skip the rest of that range if `middle` is inside it. */
         struct range longest = view->row.longest_deleted;
         bool is_in_longest = middle >= longest.start && middle <= longest.end;
         uint64_t next_low = is_in_longest ? longest.end + 1 : middle + 1;

@@ -197,13 +197,13 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
                                               /* descending */ false);
     read_next_deleted_range(walk);
 
-    /* The channel row has the running totals at its last_seq, and the walk compares them when it gets there. That is
-     * now if last_seq is 0, as in a row that was written before the first message. */
+    /* The totals in the channel row are checked when the walk has passed the last_seq of that row. A row that was
+     * written before the first message has last_seq 0, so it must be checked now. */
     check_totals_if_at_channel_last_seq(check, walk);
     return OK;
 }
 
-/* Checks the current deleted range against the seqs before it, and moves the walk past it. */
+/* Checks walk->next_deleted_range against the seqs before it, moves the walk past it, and reads the following range. */
 static void walk_deleted_range(struct row_check *check, struct channel_check_walk *walk)
 {
     const struct row_deleted *deleted_range = &walk->next_deleted_range;
@@ -264,9 +264,9 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     walk->totals.bytes -= edit->excess.bytes;
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
 
-    /* The size of a channel is totals.bytes - deleted_bytes, and an edit cannot change the totals. So to make the size
-     * 4 bytes larger, the edit makes deleted_bytes 4 smaller. Do the same here. The unsigned value may wrap below 0,
-     * but the difference is still right. */
+    /* end_walk compares deleted_bytes with the channel row, where that field also accounts for edits. The reason is
+     * that a channel's size is totals.bytes - deleted_bytes, and an edit leaves the totals alone. So an edit that adds
+     * 4 bytes lowers deleted_bytes by 4. The unsigned value may wrap below 0, but the size is still right. */
     walk->deleted_bytes -= edit->excess.bytes;
     walk->edited_count++;
     check->edited_messages++;
@@ -286,7 +286,8 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     if (seq > walk->next_seq)
         report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to %" PRIu64, walk->next_seq, seq);
 
-    /* The totals so far plus this message must give the running totals in its row. */
+    /* The totals so far plus this message must give the running totals in its row. Those count the message as it was
+     * first stored. So if it was edited (edit.log_index is not 0), walk_edit subtracts the difference. */
     if (row->edit.log_index != 0)
         walk_edit(check, walk, seq, &row->edit);
     walk->totals.bytes += row->body.payload.len;
@@ -354,7 +355,7 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
 static enum err check_sender_row(struct row_check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
                                  struct why *why)
 {
-    if (from_uid.len == 0)
+    if (from_uid.len == 0) /* a message without a sender needs no user row */
         return OK;
 
     /* The messages come in seq order, so a row that is valid for a user's first message is valid for the later ones.
@@ -448,6 +449,7 @@ static enum err check_messages(struct row_check *check, struct why *why)
             err = count_row_as_read(check, row->body.payload.len, why);
     }
 
+    /* End the last channel's walk. Do so after an error too, to close its iterators. */
     if (is_walking) {
         enum err end_err = end_walk(check, &walk, why);
         if (err == OK)
@@ -577,7 +579,8 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
     return loop_or_iter_error(check, err, iter_err, "delete log", why);
 }
 
-/* Adds the dedup rows to the digest. found[i] gets the count and the hash of the rows in state->generations[i]. */
+/* Adds the dedup rows to the digest. found[i], which must start at zero, gets the count and the summed hashes of the
+ * rows in state->generations[i]. A row of any other generation should have been removed, and is an inconsistency. */
 static enum err sum_dedup(struct row_check *check, const struct slot_state *state,
                           struct generation found[MSG_GENERATIONS_MAX], struct why *why)
 {

@@ -11,12 +11,12 @@
  */
 #include "msg/apply/state.h"
 
-/* The most delete records that are read for one consumer. If none of them matches its filter, the last one is still
- * reported as unconfirmed: the consumer is far behind, and a later record may match. */
+/* The most delete records that are examined for one consumer, not counting notes. */
 enum { RECORDS_MAX = 64 };
 
-/* Sets *ret_ms to the time of the consumer's oldest unconfirmed delete, or to 0 if there is none. Sets
- * MSG_LAG_UNKNOWN_MS if the consumer has confirmed nothing, or has confirmed less than the floor of the delete log. */
+/* Sets *ret_ms to the time of the consumer's oldest unconfirmed delete, or to 0 if there is none. Sets it to
+ * MSG_LAG_UNKNOWN_MS if the consumer has confirmed nothing, or if records that it has not confirmed may have been
+ * removed (they are at or below `floor`). */
 static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
                                         uint64_t floor, const struct consumer_progress *progress, uint64_t *ret_ms)
 {
@@ -36,9 +36,9 @@ static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snap
 
         records_read++;
 
-        /* The delete counts if its channel matches the consumer's filter. If the channel's name was erased since, the
-         * delete counts unless record->trace, which has what is still known of the channel, rules out the consumer's
-         * filter or id. */
+        /* A delete counts only if the consumer may have read its channel. possible_channels is normally just that
+         * channel. If the channel's name has been erased from the record, it is all channels that fit record->trace,
+         * the little that is still known. */
         const struct selection possible_channels = selection_of_record(record->channel, record->trace);
 
         /* To bound the work, give up after RECORDS_MAX records and report the time of the last one. That may overstate

@@ -31,6 +31,7 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
         .trace = row->trace,
     };
 
+    /* The strings in `trace` and `origin` still point into the row, so copy them too. */
     ret->trace.token_prefix = arena_copy(arena, row->trace.token_prefix);
     ret->trace.foreign_consumers = arena_copy(arena, row->trace.foreign_consumers);
     fields_keep(arena, delete_origin_fields(&ret->origin));
@@ -50,7 +51,9 @@ static bool matches_query(const struct msg_deletes_query *query, const struct ro
     return query->reason.len == 0 || bytes_is_equal(row->origin.reason, query->reason);
 }
 
-/* Fills *ret with the next records that match the query. The caller sets ret->floor and ret->applied_index. */
+/* Fills *ret with one page of the records after query->since_index that match the query. If it stops before the end of
+ * the log, it sets ret->more, and ret->next_index is the since_index for the next page. The caller sets ret->floor and
+ * ret->applied_index. */
 static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot, struct floor floor,
                                 const struct msg_deletes_query *query, struct arena *arena, struct msg_deletes *ret,
                                 struct why *why)
@@ -159,7 +162,7 @@ enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, u
     return OK;
 }
 
-/* Reads the record at log_index into arena. Errors: as msg_get_delete */
+/* Reads the record at log_index into arena. If there is none, returns ERR_COLLECTED or ERR_NOT_FOUND. */
 static enum err get_record(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t log_index,
                            struct arena *arena, struct msg_delete_record *ret, struct why *why)
 {
@@ -197,7 +200,8 @@ static enum err add_earlier_parts(struct msg *msg, const struct store_snapshot *
     enum err err = OK;
     ranges_init(&ranges);
 
-    /* Follow previous_index back to the first delete of the request. */
+    /* Each part has the log index of the part before it in previous_index; the first has 0. Follow these links back,
+     * and merge the ranges of all parts. Too many ranges end the loop early, and are reported below. */
     for (;;) {
         for (uint32_t i = 0; i < part.ranges_count; i++)
             ranges_add(&ranges, part.ranges[i].start, part.ranges[i].end);
@@ -206,7 +210,8 @@ static enum err add_earlier_parts(struct msg *msg, const struct store_snapshot *
             break;
 
         err = get_record(msg, snapshot, record->slot, part.origin.previous_index, arena, &part, why);
-        /* An earlier part has the same channel and a lower log index. So a wrong link cannot cause an endless loop. */
+        /* Reject a link to another channel. Also reject one that does not lead to a lower log index, because it could
+         * make this loop endless. */
         if (err == OK && (part.log_index >= later_index || !channel_is_equal(part.channel, record->channel)))
             err = why_set(why, ERR_CONFLICT, "delete %u-%" PRIu64 " refers to an invalid earlier delete", record->slot,
                           later_index);
@@ -220,7 +225,6 @@ static enum err add_earlier_parts(struct msg *msg, const struct store_snapshot *
     if (err == OK && ranges.count > DELETE_RANGES_MAX)
         err = why_set(why, ERR_CONFLICT, "a delete has more ranges than a request can have");
 
-    /* Copy the merged ranges into the arena. */
     record->ranges = (const void *)arena_copy(arena, bytes_of(ranges.items, ranges.count * sizeof(*ranges.items))).data;
     record->ranges_count = (uint32_t)ranges.count;
     ranges_done(&ranges);

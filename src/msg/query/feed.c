@@ -176,7 +176,8 @@ static uint64_t message_id_at(const struct feed_walk *walk, const struct recent_
     return message_id_of(walk->view.slot, change->index, change->position + offset);
 }
 
-/* Whether a change has only messages that the reader does not need: it has them, or their channel was forgotten. */
+/* Whether a change has only messages that the reader does not need: either their channel was forgotten (its id is
+ * empty), or even the last of them has been sent. */
 static bool is_needless(const struct feed_walk *walk, const struct recent_change *change)
 {
     if (change->count == 0) /* a delete */
@@ -294,7 +295,8 @@ static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
         walk->progress = (struct feed_progress){.index = scan->target};
 }
 
-/* The phase RECORDS: sends the next delete records up to the scan's target. */
+/* The phase RECORDS: sends the next delete records up to the scan's target. When none is left, moves the scan to the
+ * phase CHANNELS, which the next query runs. */
 static enum err scan_records(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
@@ -341,8 +343,8 @@ static enum err close_channels(struct feed_walk *walk, struct store_iter *iter, 
     return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", walk->view.slot);
 }
 
-/* Sets walk->progress.scan_channel to the name of the channel at which the scan stands, because a cursor stores only its number
- * (scan.number). If that channel no longer exists, restarts the phase CHANNELS. */
+/* Sets progress.scan_channel to the name of the channel at which the scan stands, because a cursor stores only its
+ * number (scan.number). If that channel no longer exists, restarts the phase CHANNELS. */
 static enum err find_scan_channel_name(struct feed_walk *walk, struct why *why)
 {
     struct store_iter *iter = open_channels(walk, walk->query->filter, /* after */ (struct channel){0});
@@ -372,8 +374,8 @@ static enum err list_next_channels(struct feed_walk *walk, struct channel_batch 
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
 
-    /* If the previous query stopped in the middle of a channel (progress->scan_channel), finish that channel first, from the
-     * saved position. If that query finished the channel, it has zeroed the position, including its history. */
+    /* The previous query, if there was one, has stopped at scan_channel. It has saved a position (history is not 0)
+     * only if that channel has more changes. In that case, finish that channel first. */
     if (progress->scan_channel.id.len > 0 && progress->scan.position.history != 0) {
         ret->readers[0] = (struct msg_reader){.channel = copy_channel(walk, progress->scan_channel),
                                               .position = progress->scan.position};
@@ -391,8 +393,7 @@ static enum err list_next_channels(struct feed_walk *walk, struct channel_batch 
     return close_channels(walk, iter, why);
 }
 
-/* For the phase CHANNELS: turns the changes of one channel into events, and records how far the scan has come. `number`
- * is the channel number. */
+/* For the phase CHANNELS: turns the changes of one channel into events, and records how far the scan has come. */
 static void add_channel_events(struct feed_walk *walk, struct channel channel, uint64_t channel_number,
                                const struct msg_change *change)
 {
@@ -430,9 +431,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     struct feed_scan *scan = &walk->progress.scan;
     struct channel_batch batch;
 
-    /* scan->number and progress.scan_channel are the number and the name of the channel at which the previous query stopped
-     * (number 0: none yet). The scan continues by name. But a client that resumes from a cursor has only the number, so
-     * look the name up. */
+    /* The scan continues from the channel at which the previous query stopped, and needs its name. A reader that
+     * resumes from a cursor has only the channel's number (0: no channel yet), so look the name up. */
     bool lacks_name = scan->number != 0 && walk->progress.scan_channel.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
@@ -464,7 +464,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
             return why_set(why, ERR_BAD_PARAMETER, "'cursor' has an invalid position in slot %u", query->slot);
         add_channel_events(walk, batch.readers[i].channel, batch.numbers[i], &changes.items[i]);
 
-        /* Stop at the first channel whose changes did not all fit, because the scan can save only one position. */
+        /* The scan can save a position in only one channel, so stop at the first one whose changes did not all fit. The
+         * answers for the later channels are discarded; the next query reads them again. */
         if (changes.items[i].more || walk->events_count >= FEED_ITEMS_MAX)
             break;
     }
@@ -500,12 +501,12 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
     struct feed_scan *scan = &walk->progress.scan;
 
     /* Earlier queries have covered the numbers up to scan->number. List the numbers in use above it, ascending. The
-     * list ends with a sentinel, which closes the last gap. One query sends at most GAPS_PER_ITEM gaps for each item
-     * that it may return. */
+     * list ends with a number above all that were assigned, so that the last gap has an end too. */
     struct buf list = BUF_INIT;
     enum err err = list_numbers_in_use(walk, &list, why);
     const uint64_t *used_numbers = (const void *)list.data;
     size_t used_count = list.len / sizeof(*used_numbers);
+    /* Each used number ends at most one gap. Take only as many as this query may send gaps. */
     size_t batch_count = MIN(used_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
 
     struct range *gaps = arena_alloc(walk->arena, batch_count * sizeof(*gaps));
@@ -550,11 +551,12 @@ static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
     return scan_records(walk, why);
 }
 
-/* The queries of one scan can go to different replicas. One that has applied a FORGET leaves that channel out. One that
- * has not would never report the channel as forgotten, and so must not continue the scan.
+/* The queries of one scan can go to different replicas. Suppose that replica A has applied a FORGET, and so has left
+ * that channel out of the scan. If replica B, which has not applied it, finished the scan, the scan would report
+ * neither the channel's changes nor that it was forgotten.
  *
- * scan.last_forget_index is the latest FORGET that any replica of the scan had applied. Drops the scan if this replica
- * is behind that, so that it begins again. Otherwise raises that index to this replica's. */
+ * So scan.last_forget_index records the latest FORGET that any replica of the scan had applied. If this replica is
+ * behind that index, this drops the scan, so that it begins again. Otherwise it updates the index. */
 static void restart_scan_if_forget_is_missing(struct feed_walk *walk)
 {
     if (walk->progress.scan.last_forget_index > walk->view.applied.index)
@@ -599,7 +601,7 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
     struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .progress = query->progress};
-    /* progress.scan_channel is the channel at which a scan has stopped. Copy it: the answer must not point into the query. */
+    /* Copy the name, because the answer must not point into the query. */
     walk.progress.scan_channel = copy_channel(&walk, walk.progress.scan_channel);
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)

@@ -78,7 +78,9 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
     struct range deleted_range = {0};
     uint64_t delete_index = 0;
     err = find_row(&view, seq, &row, &deleted_range, why);
-    if (err == ERR_NOT_FOUND) { /* either seq is above the last seq, or the row is lost */
+    if (err == ERR_NOT_FOUND) {
+        /* The seq has no row, and is not deleted. Above the last seq, that only means that it is not used yet
+         * (ERR_SEQ_NOT_FOUND). Otherwise the store has lost the row. */
         err = view_load_bounds(&view, why);
         if (err == OK)
             err = seq > view.last_seq ? ERR_SEQ_NOT_FOUND : view_fault(&view, ERR_CORRUPT, "a message", seq, why);
@@ -103,16 +105,16 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
 }
 
 /* ---- by several seqs ---------------------------------------------------------------------- */
-/* The answer so far. `deleted` has the requested seqs that are deleted; deleted_ranges reads the stored ranges. */
+/* The answer so far. */
 struct picker {
     struct view *view;
     struct arena *arena;
     struct msg_message *messages;
     uint32_t messages_count, messages_capacity;
     uint64_t bytes;
-    struct deleted_ranges deleted_ranges;
-    struct ranges deleted_seqs; /* the requested seqs that are deleted */
-    uint64_t next_seq;          /* 0 until the answer is full; then the seq at which the next answer starts */
+    struct deleted_ranges deleted_ranges; /* reads the channel's deleted ranges; opened at the first use */
+    struct ranges deleted_seqs;           /* the requested seqs that are deleted */
+    uint64_t next_seq;                    /* 0 until the answer is full; then the seq at which the next answer starts */
 };
 
 /* Adds a message to the answer. If the answer is full, sets next_seq instead. The first message fits at any size. */

@@ -57,6 +57,7 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
 
     /* A channel's number has the form of a message id, with the log index at which the channel was created. */
     uint64_t created_index = message_id_log_index(row->number);
+    /* A channel is empty if all its seqs, 1 to last_seq, are deleted. */
     bool has_messages = row->deleted_count != row->last_seq;
     if (has_messages || created_index >= query->below_index)
         return OK;
@@ -79,8 +80,8 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
     return OK;
 }
 
-/* Finds the candidates among the next channels of the slot. If it stops at channels_max, sets ret->more and
- * ret->last. */
+/* Finds the candidates among the channels after query->after. If it stops at channels_max, it sets ret->more, and
+ * ret->last to the channel after which the next plan continues. */
 static enum err find_candidates(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     const struct view *view = &planner->view;
@@ -141,7 +142,8 @@ static enum err find_candidates_by_user(struct forget_planner *planner, struct m
 static void add_user(struct arena *arena, struct channel_to_forget *candidate, struct bytes from_uid)
 {
     if (candidate->users_count == candidate->users_capacity) {
-        /* Most channels have two users. arena_grow doubles the capacity, so 1 gives a first array of two. */
+        /* arena_grow turns a capacity of 0 into 64, and doubles any other. Most channels have only two users, so start
+         * from 1. */
         candidate->users_capacity = MAX(candidate->users_capacity, 1);
         candidate->users = arena_grow(arena, candidate->users, candidate->users_count, &candidate->users_capacity,
                                       sizeof(*candidate->users));
@@ -173,9 +175,10 @@ static enum err collect_users_of_candidates(struct forget_planner *planner, stru
         if (candidate == NULL)
             continue;
 
-        /* A command can name FORGET_USERS_MAX users; the rest are left for a later plan. That plan needs the row of
-         * selected_user to find the channel again. So selected_user stays out of the list for now, and one place is
-         * reserved for it. */
+        /* A command can name FORGET_USERS_MAX users; any others are left for a later plan. If the job selects by user,
+         * that plan can find the channel only through the user row of a selected user. So the first such user is set
+         * aside, and make_commands adds that user only to the channel's final command. The - 1 keeps a place free for
+         * this. */
         if (candidate->selected_user.len == 0 && is_selected_user(&planner->query->selection, from_uid))
             candidate->selected_user = arena_copy(planner->arena, from_uid);
         else if (candidate->users_count < FORGET_USERS_MAX - 1)
@@ -189,7 +192,8 @@ static enum err collect_users_of_candidates(struct forget_planner *planner, stru
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
 }
 
-/* Makes a FORGET command for each candidate that the job may forget. */
+/* Makes a FORGET command for each candidate that the job may forget. A candidate under a legal hold gets none, and
+ * ret->has_held tells the caller that such a channel remains. */
 static void make_commands(const struct forget_planner *planner, struct msg_forgets *ret)
 {
     struct command_forget *commands =
