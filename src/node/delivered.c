@@ -115,7 +115,7 @@ static void track_deletion(struct group *group, const struct disk_entry *entry)
     /* `logged` means that the command has left a record in the delete log. */
     if (result->deleted.logged) {
         group_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
-        purge_deleted(group, &result->deleted); /* schedules the removal of the deleted bytes from the files */
+        purge_on_delete(group, &result->deleted); /* schedules the removal of the deleted bytes from the files */
     }
 
     /* A delete job deletes many messages in steps. A proof records how far all nodes have applied and purged. */
@@ -233,7 +233,7 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
 {
     ASSERT_THREAD(&node->loop);
     assert(job == node->disk->in_flight);
-    unsigned part = job->delivered; /* the first part whose result is not processed yet */
+    unsigned part = job->part_to_report; /* the first part whose result is not processed yet */
     assert(part < NODE_DISK_PARTS);
 
     node->now_ms = node_now_us(node) / 1000;
@@ -262,8 +262,8 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
     }
 
     /* Advance also after a failure, so that the job returns to the node after its last part. */
-    job->delivered = disk_part_from(job, part + 1);
-    if (job->delivered == NODE_DISK_PARTS)
+    job->part_to_report = disk_part_from(job, part + 1);
+    if (job->part_to_report == NODE_DISK_PARTS)
         node->disk->in_flight = NULL;
     return node->disk->in_flight == NULL;
 }

@@ -422,7 +422,7 @@ bool node_disk_is_short(const struct node_disk_job *job)
 
 bool node_disk_run(struct node_disk_job *job)
 {
-    unsigned part = job->next;
+    unsigned part = job->part_to_run;
     assert(part < NODE_DISK_PARTS);
     struct why *why = &job->why[part];
 
@@ -447,6 +447,6 @@ bool node_disk_run(struct node_disk_job *job)
         job->has_failed = job->err[part] != OK;
     }
 
-    job->next = disk_part_from(job, part + 1);
-    return job->next < NODE_DISK_PARTS;
+    job->part_to_run = disk_part_from(job, part + 1);
+    return job->part_to_run < NODE_DISK_PARTS;
 }

@@ -50,7 +50,7 @@ static void truncate_log(struct group *group, raft_index from)
     store_truncate_suffix(batch, group->slot, from);
 
     if (from <= group->last.index) {
-        purge_discarded(group, from); /* their bytes stay in the log's files, and must be erased later */
+        purge_on_entries_discarded(group, from); /* their bytes stay in the log's files, and must be erased later */
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
     }
     tail_truncate(&group->tail, from);
@@ -90,7 +90,7 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
 
     /* A data entry holds a command. Let other threads prefetch the rows that it will need when it is applied. */
     if (entry->kind == RAFT_ENTRY_DATA)
-        reads_expect(group, entry->pos.index, payload);
+        reads_for_new_entry(group, entry->pos.index, payload);
     group->last = entry->pos;
     blob_unref(encoded_config);
 }
@@ -109,7 +109,7 @@ static void finish_incoming_install(struct group *group, const struct raft_updat
 static void begin_incoming_install(struct group *group, const struct raft_update *update)
 {
     /* The new rows may bring back messages whose bytes this node has already erased (purged). */
-    purge_replaced(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
+    purge_on_install(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
     receiver_begin(group, &update->install_in, update->leader, update->term);
     replica_returns(group);             /* cancels a pending removal of this replica */
     group_log_run_compact_calls(group); /* resumes the requests that wait to compact the log */

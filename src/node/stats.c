@@ -345,7 +345,7 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     struct node_admin_item *item = &call->admin->items[0];
     *item = (struct node_admin_item){.node = group->node->options.id, .applied = group->applied};
     for (enum purge_scope scope = 0; scope < PURGE_SCOPES; scope++)
-        item->purged[scope] = purge_get(group, scope);
+        item->purged[scope] = purge_done_through(group, scope);
 
     /* If something keeps the replica from purging further, tell the leader what it is. */
     const char *reason = status.installing ? "installing" : purge_blocked_by(group);

@@ -206,7 +206,7 @@ static void check_report(struct machine *machine, slot_id slot, struct purge_rep
     }
 
     for (enum purge_scope scope = 0; scope < PURGE_SCOPES; scope++) {
-        raft_index purged = purge_get(group, scope);
+        raft_index purged = purge_done_through(group, scope);
         if (purged < last->purged[scope])
             world_fail(machine->world, "I28: node %llu had purged slot %u up to %llu, and now says %llu",
                        LLU(machine->id), slot, LLU(last->purged[scope]), LLU(purged));
@@ -222,8 +222,8 @@ void note_reached(struct machine *machine)
         struct group *group = &machine->node->groups[slot];
         struct msg_proven *reached = &machine->history->reached[slot];
         reached->applied = MAX(reached->applied, group->applied);
-        reached->erased = MAX(reached->erased, purge_slot_of(group)->purged.erased);
-        reached->purged = MAX(reached->purged, purge_slot_of(group)->purged.index);
+        reached->erased = MAX(reached->erased, purge_slot_of(group)->purged.erasures_through);
+        reached->purged = MAX(reached->purged, purge_slot_of(group)->purged.deletes_through);
     }
 }
 
@@ -258,8 +258,8 @@ bool has_late_proof(struct world *world, slot_id slot)
             return false;
         struct group *group = &machine->node->groups[slot];
         bool has_nothing = !group->holds && purge_find_leftover(group) == NULL;
-        is_erased &= group->holds ? purge_get(group, PURGE_ERASURES) >= erasure : has_nothing;
-        is_purged &= group->holds ? purge_get(group, PURGE_ALL) >= unproven.unpurged : has_nothing;
+        is_erased &= group->holds ? purge_done_through(group, PURGE_ERASURES) >= erasure : has_nothing;
+        is_purged &= group->holds ? purge_done_through(group, PURGE_ALL) >= unproven.unpurged : has_nothing;
     }
     return unproven.unapplied != 0 || is_erased || is_purged;
 }

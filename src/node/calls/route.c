@@ -35,7 +35,7 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
             group->last_name_removal = ret_pos->index;
 
         /* Count the entry against the free disk space. The core only borrows the payload, so the group keeps it. */
-        space_take(group->node, payload->len);
+        space_use_share(group->node, payload->len);
         group_keep_payload(group, payload);
         group_mark_dirty(group);
     }

@@ -60,14 +60,14 @@ uint8_t disk_part_from(const struct node_disk_job *job, unsigned part)
 
 enum node_disk_part node_disk_next(const struct node_disk_job *job)
 {
-    return job->next;
+    return job->part_to_run;
 }
 
 /* ---- one job --------------------------------------------------------------------------------- */
 
 static void job_init(struct node_disk_job *job, struct node *node)
 {
-    *job = (struct node_disk_job){.node = node, .next = NODE_DISK_PARTS};
+    *job = (struct node_disk_job){.node = node, .part_to_run = NODE_DISK_PARTS};
     list_init(&job->install_tasks);
     list_init(&job->write_tasks);
     job->write.batch = store_batch_new(node->store);
@@ -390,8 +390,8 @@ void disk_park(struct group *group, struct disk_apply *from)
      * for ever. So after NODE_PARKINGS_MAX times, the disk thread reads the rows itself.
      *
      * An entry is also parked if the job had no time left to load it from the log. That does not count. */
-    bool was_tried = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
-    parked->entries[0].parkings += was_tried;
+    bool lacked_rows = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
+    parked->entries[0].parkings += lacked_rows;
     STAT_ADD(group->node, apply_pauses_total, 1);
 }
 
@@ -401,13 +401,13 @@ void disk_resume(struct group *group)
     apply_release(group->node, disk_parked(group));
 }
 
-bool disk_uses_msg(const struct node *node)
+bool disk_uses_state_machine(const struct node *node)
 {
     const struct node_disk_job *job = node->disk->in_flight;
 
-    /* The parts INSTALL and APPLY use the state machine, and so may the tasks of WRITE. job->delivered is the first
+    /* The parts INSTALL and APPLY use the state machine, and so may the tasks of WRITE. job->part_to_report is the first
      * part whose end the loop has not seen yet. */
-    return job != NULL && (job->delivered <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
+    return job != NULL && (job->part_to_report <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
 }
 
 /* ---- submitting a job ------------------------------------------------------------------------ */
@@ -507,9 +507,9 @@ void disk_hand_over(struct node *node)
 
     disk->upkeep_due = false;
 
-    /* job->next is the part that the disk thread runs next, and job->delivered the part whose result the event loop
+    /* job->part_to_run is the part that the disk thread runs next, and job->part_to_report the part whose result the event loop
      * handles next. Both begin at the first part that the job has. */
-    job->next = job->delivered = disk_part_from(job, NODE_DISK_INSTALL);
+    job->part_to_run = job->part_to_report = disk_part_from(job, NODE_DISK_INSTALL);
 
     disk->filling = next_job;
     disk->in_flight = job;
@@ -608,20 +608,20 @@ static void begin_race(struct node *node)
 static void lose_race(struct node *node)
 {
     struct disk *disk = node->disk;
-    if (node->now_ms - disk->race_lost_ms > NODE_READ_CALM_MS) /* the earlier losses are too long ago to count */
+    if (node->now_ms - disk->last_race_lost_ms > NODE_READ_CALM_MS) /* the earlier losses are too long ago to count */
         disk->races_lost = 0;
     disk->races_lost++;
-    disk->race_lost_ms = node->now_ms;
+    disk->last_race_lost_ms = node->now_ms;
 
     /* Do nothing more if the losses are still few, or if the disk has hung recently (is_slow). In the second case, the
      * node already avoids leading and has raised the alarm. */
     if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
 
-    /* is_outrun makes the node avoid leading. is_late and late_seen_ms start the timer that ends this state:
+    /* is_outrun makes the node avoid leading. has_late_read_alarm and last_late_read_ms start the timer that ends this state:
      * watch_late_reads clears both flags and the alarm after NODE_READ_CALM_MS without slow reads. */
-    disk->is_outrun = disk->is_late = true;
-    disk->late_seen_ms = node->now_ms;
+    disk->is_outrun = disk->has_late_read_alarm = true;
+    disk->last_late_read_ms = node->now_ms;
     log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
     alarm_raise(node, NODE_ALARM_SLOW_DISK,
                 "entries wait much longer for their rows than on other nodes: these lead the slots of this node");
@@ -658,8 +658,8 @@ static void watch_race(struct node *node)
     race->index = 0;
     if (disk->is_outrun)
         /* The node already avoids leading because of earlier races, and is still slow. It may lead again only
-         * NODE_READ_CALM_MS after late_seen_ms, so this prolongs the wait. */
-        disk->late_seen_ms = node->now_ms;
+         * NODE_READ_CALM_MS after last_late_read_ms, so this prolongs the wait. */
+        disk->last_late_read_ms = node->now_ms;
     else if (race->has_quick_peer)
         lose_race(node);
     else if (group->role == RAFT_LEADER)
@@ -678,18 +678,18 @@ static void watch_late_reads(struct node *node, uint64_t oldest_ms)
     if (disk->is_slow) {
         /* A write or read has hung recently, so update_is_slow has raised the same alarm and will end it. Clear the
          * flags, so that the last branch below does not end the alarm too early. */
-        disk->is_late = disk->is_outrun = false;
+        disk->has_late_read_alarm = disk->is_outrun = false;
     } else if (oldest_ms > NODE_READ_LATE_MS) {
-        disk->late_seen_ms = node->now_ms;
-        if (!disk->is_late) {
-            disk->is_late = true;
+        disk->last_late_read_ms = node->now_ms;
+        if (!disk->has_late_read_alarm) {
+            disk->has_late_read_alarm = true;
             log_warn("node", "reads of tables are slow", "age_ms=%" PRIu64, oldest_ms);
             alarm_raise(node, NODE_ALARM_SLOW_DISK,
                         "requests or background work have waited more than %d ms for rows that are not in memory",
                         NODE_READ_LATE_MS);
         }
-    } else if (disk->is_late && node->now_ms - disk->late_seen_ms > NODE_READ_CALM_MS) {
-        disk->is_late = disk->is_outrun = false;
+    } else if (disk->has_late_read_alarm && node->now_ms - disk->last_late_read_ms > NODE_READ_CALM_MS) {
+        disk->has_late_read_alarm = disk->is_outrun = false;
         log_info("node", "reads of tables are fast again");
         alarm_end(node, NODE_ALARM_SLOW_DISK);
     }
@@ -700,7 +700,7 @@ static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
 {
     if (node->disk->is_hanging) {
-        node->disk->slow_seen_ms = node->now_ms;
+        node->disk->last_hang_ms = node->now_ms;
         if (!node->disk->is_slow) {
             node->disk->is_slow = true;
             log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64, age_ms);
@@ -708,7 +708,7 @@ static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
                         "%s has taken more than %d ms: other nodes lead the slots of this node if they can",
                         write_hangs ? "a write" : "a read", write_hangs ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
         }
-    } else if (node->disk->is_slow && node->now_ms - node->disk->slow_seen_ms > NODE_DISK_CALM_MS) {
+    } else if (node->disk->is_slow && node->now_ms - node->disk->last_hang_ms > NODE_DISK_CALM_MS) {
         node->disk->is_slow = false;
         log_info("node", "the disk is fast again");
         alarm_end(node, NODE_ALARM_SLOW_DISK);

@@ -113,9 +113,9 @@ struct node_disk_job {
     uint32_t installed_count, installed_capacity;
     /* Which parts the job has. Constant while the disk thread has the job */
     bool has_install, has_apply, has_write, has_upkeep;
-    enum node_disk_part next;      /* the next part to run. Thread: disk */
-    enum node_disk_part delivered; /* the next part to report */
-    bool has_failed;               /* a part failed; the parts after it are skipped. Thread: disk */
+    enum node_disk_part part_to_run;    /* the next part to run. Thread: disk */
+    enum node_disk_part part_to_report; /* the next part to report */
+    bool has_failed;                    /* a part failed; the parts after it are skipped. Thread: disk */
     /* results of each part */
     enum err err[NODE_DISK_PARTS];
     struct why why[NODE_DISK_PARTS];
@@ -129,20 +129,20 @@ struct disk {
     struct node_disk_job *in_flight; /* the job that the disk thread is running; NULL: none */
     struct disk_apply *parked;       /* owned array, by slot: committed entries that wait for a prefetch */
     /* When in_flight was submitted, when the disk last hung, and when reads were last late */
-    uint64_t in_flight_since_ms, slow_seen_ms, late_seen_ms;
-    bool is_hanging; /* a write or a read is overdue now */
-    bool is_slow;    /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
-    bool upkeep_due; /* the next job must have the part UPKEEP */
-    bool is_late;    /* work has recently waited long for the read threads */
-    bool is_outrun;  /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
-    struct race {    /* a *race* compares how fast this node and its followers apply a parked entry (watch_race) */
+    uint64_t in_flight_since_ms, last_hang_ms, last_late_read_ms;
+    bool is_hanging;          /* a write or a read is overdue now */
+    bool is_slow;             /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
+    bool upkeep_due;          /* the next job must have the part UPKEEP */
+    bool has_late_read_alarm; /* work has recently waited long for the read threads */
+    bool is_outrun;           /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
+    struct race { /* a *race* compares how fast this node and its followers apply a parked entry (watch_race) */
         slot_id slot;
         raft_index index;    /* the entry; 0: no race is running */
         uint64_t age_ms;     /* how long the race has run, counted in ticks */
         bool has_quick_peer; /* a follower has applied the entry in time */
     } race;
-    uint32_t races_lost;                   /* in close succession */
-    uint64_t race_lost_ms, race_resume_ms; /* when the last race was lost; no race begins before race_resume_ms */
+    uint32_t races_lost;                        /* in close succession */
+    uint64_t last_race_lost_ms, race_resume_ms; /* when the last race was lost; no race begins before race_resume_ms */
 };
 
 /* Creates node->disk, with two empty jobs. */
@@ -192,7 +192,7 @@ bool disk_is_parked(const struct group *group);
 void disk_resume(struct group *group); /* moves the parked entries to the next job */
 /* Returns whether the disk thread may be using the state machine (node->msg). If not, the loop may use node->msg until
  * disk_hand_over. */
-bool disk_uses_msg(const struct node *node);
+bool disk_uses_state_machine(const struct node *node);
 
 /* ---- submitting a job ------------------------------------------------------------------------ */
 /* Submits the filled job to the disk thread, unless the thread is busy or no work is due. */

@@ -4,7 +4,7 @@
  *
  * 1. The loop makes the command's lookups without blocking on the disk (msg_look_ahead). The results stay in the
  *    caches of the state machine. The disk thread owns these caches while it applies entries or installs rows, so
- *    this step waits in the list `due` during that time.
+ *    this step waits in the list `awaiting_lookup` during that time.
  * 2. Read threads repeat the lookups that need the disk (msg_read_missing). This fills the store's cache.
  *
  * The prefetch ends when step 1 finds everything, after an error, or after NODE_PREFETCH_ROUNDS rounds, because the
@@ -27,12 +27,12 @@ enum { NOT_IN_LOG = 0 }; /* the log index of a prefetch that is not for a log en
 
 struct prefetch {
     struct group *group;
-    struct list link;     /* in its slot's list in reads.by_slot, until the prefetch ends */
-    struct list due_link; /* in reads.due while it waits for step 1 */
-    struct blob *command; /* owned; NULL: the entry has no command, or `read` is set */
-    raft_index index;     /* log index of the command, or NOT_IN_LOG */
-    bool withholds;       /* a read thread calls msg_withhold once, instead of the two steps */
-    reads_function *read; /* if set, a read thread calls this function once, instead of the two steps */
+    struct list link;          /* in its slot's list in reads.by_slot, until the prefetch ends */
+    struct list awaiting_link; /* in reads.awaiting_lookup while it waits for step 1 */
+    struct blob *command;      /* owned; NULL: the entry has no command, or `read` is set */
+    raft_index index;          /* log index of the command, or NOT_IN_LOG */
+    bool withholds;            /* a read thread calls msg_withhold once, instead of the two steps */
+    reads_function *read;      /* if set, a read thread calls this function once, instead of the two steps */
     uint64_t arg;
     struct msg_missing missing; /* what step 1 has not found in memory */
     struct list jobs;           /* struct read_job: queued or running */
@@ -54,7 +54,7 @@ struct read_job {
 struct prefetcher {
     struct list *by_slot; /* owned array: the running prefetches of each slot */
     uint32_t prefetches_count;
-    struct list due;
+    struct list awaiting_lookup;
     /* A lookup has recently needed the disk. So until this time, the rows of all new log entries are prefetched. */
     uint64_t prefetch_all_until_ms;
 };
@@ -71,7 +71,7 @@ static struct prefetch *prefetch_new(struct group *group, raft_index index, stru
     prefetch->index = index;
     prefetch->command = command == NULL ? NULL : blob_ref(command);
 
-    list_init(&prefetch->due_link);
+    list_init(&prefetch->awaiting_link);
     list_init(&prefetch->jobs);
     list_append(&reads->by_slot[group->slot], &prefetch->link);
     reads->prefetches_count++;
@@ -89,7 +89,7 @@ static void prefetch_free(struct prefetch *prefetch)
 static void prefetch_end(struct prefetch *prefetch)
 {
     assert(list_is_empty(&prefetch->jobs));
-    list_remove(&prefetch->due_link);
+    list_remove(&prefetch->awaiting_link);
     list_remove(&prefetch->link);
     prefetch->group->node->reads->prefetches_count--;
 
@@ -209,7 +209,7 @@ static void read_job_done(struct node_background_job *job)
     if (prefetch->why.err != OK || skips_step_1 || prefetch->rounds == NODE_PREFETCH_ROUNDS)
         prefetch_end(prefetch);
     else
-        list_append(&prefetch->group->node->reads->due, &prefetch->due_link);
+        list_append(&prefetch->group->node->reads->awaiting_lookup, &prefetch->awaiting_link);
 }
 
 /* Starts step 2: divides the missing rows among up to NODE_PREFETCH_SHARES read jobs, which run in parallel. There is
@@ -245,7 +245,7 @@ static enum err try_lookups(struct group *group, const struct blob *command, str
                             struct why *why)
 {
     struct node *node = group->node;
-    assert(!disk_uses_msg(node));
+    assert(!disk_uses_state_machine(node));
     if (node->is_failed)
         return OK;
     /* Do not cache rows that an install is about to replace, or those of a replica that has stopped applying
@@ -258,7 +258,7 @@ static enum err try_lookups(struct group *group, const struct blob *command, str
 }
 
 /* Runs step 1. Starts step 2 if rows are missing, and otherwise ends the prefetch. */
-static void prefetch_continue(struct prefetch *prefetch)
+static void run_lookup_step(struct prefetch *prefetch)
 {
     struct why why = {0};
 
@@ -279,10 +279,11 @@ static void prefetch_continue(struct prefetch *prefetch)
 void reads_turn(struct node *node)
 {
     /* Run step 1 for the waiting prefetches, unless the disk thread is using the caches of the state machine. */
-    struct list *due = &node->reads->due;
-    for (struct list *item = list_first(due); item != NULL && !disk_uses_msg(node); item = list_first(due)) {
+    struct list *awaiting = &node->reads->awaiting_lookup;
+    for (struct list *item = list_first(awaiting); item != NULL && !disk_uses_state_machine(node);
+         item = list_first(awaiting)) {
         list_remove(item);
-        prefetch_continue(CONTAINER_OF(item, struct prefetch, due_link));
+        run_lookup_step(CONTAINER_OF(item, struct prefetch, awaiting_link));
     }
 }
 
@@ -294,7 +295,7 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
 
     /* Looking up the rows (step 1) reveals any damage. Try that at once, unless the disk thread is using the state
      * machine's caches. */
-    bool is_postponed = disk_uses_msg(group->node);
+    bool is_postponed = disk_uses_state_machine(group->node);
     *ret_err = is_postponed ? ERR_WOULD_WAIT : try_lookups(group, command, &missing, why);
     if (*ret_err != ERR_WOULD_WAIT) {
         free(missing.messages);
@@ -305,9 +306,9 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
     prefetch->is_held = true;
     prefetch->missing = missing;
 
-    /* Either step 1 has yet to run and must wait in `due`, or it has run and step 2 must read the missing rows. */
+    /* Either step 1 has yet to run and must wait in `awaiting_lookup`, or it has run and step 2 must read the missing rows. */
     if (is_postponed)
-        list_append(&group->node->reads->due, &prefetch->due_link);
+        list_append(&group->node->reads->awaiting_lookup, &prefetch->awaiting_link);
     else
         start_read_jobs(prefetch);
     return prefetch;
@@ -359,11 +360,11 @@ struct prefetch *reads_withhold(struct group *group, struct blob *command, struc
 static struct prefetch *prefetch_soon(struct group *group, raft_index index, struct blob *command)
 {
     struct prefetch *prefetch = prefetch_new(group, index, command);
-    list_append(&group->node->reads->due, &prefetch->due_link);
+    list_append(&group->node->reads->awaiting_lookup, &prefetch->awaiting_link);
     return prefetch;
 }
 
-void reads_expect(struct group *group, raft_index index, struct blob *command)
+void reads_for_new_entry(struct group *group, raft_index index, struct blob *command)
 {
     struct node *node = group->node;
     bool expects_disk_reads = node->now_ms < node->reads->prefetch_all_until_ms || disk_is_parked(group);
@@ -390,7 +391,7 @@ void reads_for_parked(struct group *group)
 {
     struct disk_apply *parked = disk_parked(group);
 
-    /* An entry has needed the disk, so for a while prefetch the rows of every new log entry (reads_expect). */
+    /* An entry has needed the disk, so for a while prefetch the rows of every new log entry (reads_for_new_entry). */
     group->node->reads->prefetch_all_until_ms = group->node->now_ms + NODE_READS_SLOW_MS;
 
     /* The entries resume as soon as the first one has its rows. */
@@ -409,14 +410,14 @@ void reads_for_parked(struct group *group)
 
 /* ---- periodic work: a *gate* postpones it until its rows are in memory ----------------------- */
 
-/* Runs on a read thread, for reads_pass: makes the reads that the periodic work will need. */
+/* Runs on a read thread, for reads_are_ready: makes the reads that the periodic work will need. */
 static void gate_run(struct node_background_job *job)
 {
     const struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);
     gate->read(job->node, gate->slot, gate->arg);
 }
 
-/* Called on the loop when gate_run has finished, or when the node stops first. The next reads_pass tries again. */
+/* Called on the loop when gate_run has finished, or when the node stops first. The next reads_are_ready tries again. */
 static void gate_done(struct node_background_job *job)
 {
     struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);
@@ -424,7 +425,7 @@ static void gate_done(struct node_background_job *job)
     gate->rounds++;
 }
 
-bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg)
+bool reads_are_ready(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg)
 {
     if (gate->is_reading)
         return false;
@@ -461,7 +462,7 @@ void reads_new(struct node *node)
     reads->by_slot = alloc_array(node->groups_count, sizeof(*reads->by_slot));
     for (uint32_t i = 0; i < node->groups_count; i++)
         list_init(&reads->by_slot[i]);
-    list_init(&reads->due);
+    list_init(&reads->awaiting_lookup);
 }
 
 void reads_free(struct node *node)

@@ -23,7 +23,7 @@ bool reads_are_idle(const struct node *node);
 
 /* Reports a new log entry. If lookups have recently needed the disk, prefetches the entry's rows while it is
  * replicated. */
-void reads_expect(struct group *group, raft_index index, struct blob *command);
+void reads_for_new_entry(struct group *group, raft_index index, struct blob *command);
 /* Prefetches the rows of the group's parked entries: committed entries that wait for a disk read (disk.h). Calls
  * disk_resume when the first entry's rows are read. */
 void reads_for_parked(struct group *group);
@@ -52,18 +52,18 @@ MUST_USE enum err prefetch_result(const struct prefetch *prefetch, struct why *w
 /* Gives up the caller's hold on a prefetch, and cancels its queued reads. NULL is allowed. */
 void prefetch_release(struct prefetch *prefetch);
 
-/* State of reads_pass, for periodic work of the loop that reads rows of a slot. The owner zeroes it, and frees it
+/* State of reads_are_ready, for periodic work of the loop that reads rows of a slot. The owner zeroes it, and frees it
  * after background_free. */
 struct reads_gate {
     struct node_background_job job;
     slot_id slot;
     uint64_t arg;
     reads_function *read;
-    uint32_t rounds; /* prefetches since reads_pass last returned true */
+    uint32_t rounds; /* prefetches since reads_are_ready last returned true */
     bool is_reading;
 };
 /* Returns true if the work can be done now: the rows that `read` needs are in memory, or were prefetched
  * NODE_PREFETCH_ROUNDS times. Otherwise starts a prefetch and returns false; ask again later. */
-bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg);
+bool reads_are_ready(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg);
 
 #endif

@@ -72,15 +72,15 @@ struct space {
     /* Thread: disk, after space_new */
     enum ballast_state ballast;
     bool uses_reserve; /* the last measurement was not RESERVE_UNUSED */
-    /* Set when the reserve comes into use. reserve_start: written_bytes at that time. reserve_bytes: its size. */
-    uint64_t reserve_start, reserve_bytes;
+    /* Set when the reserve comes into use. written_before_reserve: written_bytes at that time. reserve_bytes: its size. */
+    uint64_t written_before_reserve, reserve_bytes;
 
     /* The last measurement. The loop writes these fields, and any thread may read the atomic ones. */
     _Atomic enum space_level level;
     enum space_reserve reserve;
     atomic_uint_fast64_t table_bytes;
     atomic_uint free_mb;
-    uint64_t share_bytes, taken_bytes; /* the share, and the bytes of log entries accepted since the measurement */
+    uint64_t share_bytes, share_used_bytes; /* the share, and the bytes of log entries accepted since the measurement */
 };
 
 /* Returns whether the last measurement makes this node refuse `what`. */
@@ -91,7 +91,7 @@ static bool refuses(const struct node *node, enum refusal what)
 }
 
 /* The hard limit in MiB, the unit in which members report their free space. Thread: loop */
-static uint64_t hard_mb(const struct node *node)
+static uint64_t hard_limit_mb(const struct node *node)
 {
     return node->options.disk_hard_free_bytes >> 20;
 }
@@ -157,8 +157,8 @@ static bool is_measured_voter(const struct raft_progress_status *peer)
 }
 
 /* Whether a voter refuses deletes, as far as its leader can tell. */
-static bool is_exhausted(const struct node *node, const struct raft_status *status,
-                         const struct raft_progress_status *peer)
+static bool voter_refuses_deletes(const struct node *node, const struct raft_status *status,
+                                  const struct raft_progress_status *peer)
 {
     /* A voter reports 0 MiB only when it has exhausted its reserve (usable_mb). */
     if (peer->disk_free_mb == 0)
@@ -167,7 +167,7 @@ static bool is_exhausted(const struct node *node, const struct raft_status *stat
     /* A full follower refuses an append, and then all entries behind it too, because a log can have no gap. So it
      * refuses deletes without ever using up its reserve. The leader sees only that it lacks committed entries.
      * status->commit is up to date once read_ready is set. */
-    bool is_full = peer->disk_free_mb <= hard_mb(node);
+    bool is_full = peer->disk_free_mb <= hard_limit_mb(node);
     bool lacks_committed = status->read_ready && peer->match < status->commit;
     return is_full && lacks_committed;
 }
@@ -185,7 +185,7 @@ static bool are_half_exhausted(const struct group *group)
     uint32_t exhausted = 0;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (is_measured_voter(peer) && is_exhausted(group->node, &status, peer))
+        if (is_measured_voter(peer) && voter_refuses_deletes(group->node, &status, peer))
             exhausted++;
     }
 
@@ -202,7 +202,7 @@ bool space_is_exhausted_for(const struct group *group, uint8_t kind)
 
 /* Whether a leader that refuses appends also refuses this command, which is a DELETE_JOB or a CONSUMER command. A
  * consumer is a registered reader of the changes, whose progress the cluster stores. */
-static bool refuses_request(struct node *node, struct bytes encoded)
+static bool refuses_job_or_consumer(struct node *node, struct bytes encoded)
 {
     struct command command;
     if (command_decode(encoded, &node->scratch, &command, NULL) != OK)
@@ -232,7 +232,7 @@ bool space_refuses(const struct group *group, struct bytes encoded)
 
     /* Space is short, but not exhausted. Refuse only what stores messages, or could fill the disk in another way. */
     if (kind == COMMAND_CONSUMER || kind == COMMAND_DELETE_JOB)
-        return refuses_request(group->node, encoded);
+        return refuses_job_or_consumer(group->node, encoded);
     return command_stores_payloads(kind);
 }
 
@@ -269,14 +269,14 @@ void space_explain(const struct group *group, struct why *why)
 
 bool space_has_share(const struct node *node)
 {
-    return node->space->taken_bytes <= node->space->share_bytes;
+    return node->space->share_used_bytes <= node->space->share_bytes;
 }
 
-void space_take(struct node *node, uint64_t bytes)
+void space_use_share(struct node *node, uint64_t bytes)
 {
     struct space *space = node->space;
-    space->taken_bytes += bytes;
-    if (space->taken_bytes > space->share_bytes / 2)
+    space->share_used_bytes += bytes;
+    if (space->share_used_bytes > space->share_bytes / 2)
         disk_want_upkeep(node);
 }
 
@@ -350,13 +350,13 @@ static enum space_reserve measure_reserve(struct node *node, const struct space_
      * on. */
     if (!space->uses_reserve) {
         space->uses_reserve = true;
-        space->reserve_start = measured->written_bytes;
+        space->written_before_reserve = measured->written_bytes;
         space->reserve_bytes = MIN(measured->free_bytes / RESERVE_DIVISOR, (uint64_t)RESERVE_MAX_BYTES);
     }
 
     /* Beyond the reserve, a leader stops proposing deletes. Some are already on their way, so a follower refuses them
      * only beyond twice the reserve. */
-    uint64_t used_bytes = measured->written_bytes - space->reserve_start;
+    uint64_t used_bytes = measured->written_bytes - space->written_before_reserve;
     if (used_bytes > 2 * space->reserve_bytes)
         return RESERVE_OVERDRAWN;
     if (used_bytes > space->reserve_bytes)
@@ -504,7 +504,7 @@ static node_id choose_leader(const struct group *group)
     if (refuses_deletes) {
         /* This node refuses even deletes. Another leader could at least serve those if it has more than the hard limit
          * (plus a margin of 1 MiB). But a majority must have that much too, or they could not commit. */
-        uint64_t threshold_mb = hard_mb(node) + 1;
+        uint64_t threshold_mb = hard_limit_mb(node) + 1;
         return others_can_commit(group, threshold_mb) ? find_successor(group, threshold_mb) : 0;
     }
 
@@ -555,7 +555,7 @@ static void report_full(struct node *node, const struct space_measurement *measu
                 "%" PRIu64 " MiB are free, less than the %" PRIu64
                 " MiB of storage.hard_free_bytes: this node refuses appends, also as a "
                 "follower; deletes use the space of the ballast file",
-                measured->spare_bytes >> 20, hard_mb(node));
+                measured->spare_bytes >> 20, hard_limit_mb(node));
 }
 
 /* Logs that the node has crossed the soft limit. Ends the alarm above that limit, and raises it between the two
@@ -588,7 +588,7 @@ static uint32_t usable_mb(const struct space_measurement *measured)
     if (measured->reserve >= RESERVE_EXHAUSTED)
         return 0;
 
-    /* 0 tells the leader that this node refuses deletes (is_exhausted), so any other amount is at least 1. */
+    /* 0 tells the leader that this node refuses deletes (voter_refuses_deletes), so any other amount is at least 1. */
     uint64_t mb = MIN(measured->spare_bytes >> 20, (uint64_t)UINT32_MAX);
     return MAX((uint32_t)mb, 1u);
 }
@@ -605,7 +605,7 @@ bool space_update(struct node *node, const struct space_measurement *measured)
 
     /* Begin a new share. A store in memory has no limit. */
     space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : measured->free_bytes / SHARE_DIVISOR;
-    space->taken_bytes = 0;
+    space->share_used_bytes = 0;
 
     report_full(node, measured, before);
     report_low(node, measured, before);
@@ -652,37 +652,37 @@ static bool is_needed_for_commit(struct group *group, raft_index first_refused)
     if (refuses(group->node, WORK_NEEDED_ENTRIES))
         return false;
 
-    /* group->refused is the index of the refused entry that is being timed. limit_if_full resets it to 0 once that
+    /* group->refused_index is the index of the refused entry that is being timed. limit_if_full resets it to 0 once that
      * entry is committed. */
-    if (group->refused == 0) {
-        group->refused = first_refused;
+    if (group->refused_index == 0) {
+        group->refused_index = first_refused;
         group->refused_ms = now_ms;
     } else if (now_ms - group->refused_ms >= NODE_SPACE_WAIT_MS) {
-        group->needed_until_ms = now_ms + NODE_SPACE_NEEDED_MS;
+        group->accept_anyway_until_ms = now_ms + NODE_SPACE_NEEDED_MS;
     }
-    return now_ms < group->needed_until_ms;
+    return now_ms < group->accept_anyway_until_ms;
 }
 
 /* Keeps a follower whose disk is full from storing more messages: cuts the leader's packet off before the first entry
  * that the follower refuses, such as an append. Returns packet unchanged, or a shortened copy stored in *shortened, or
  * NULL if nothing can be accepted.
  *
- * is_needed_for_commit stores the log index of a refused entry in group->refused, and times how long that entry stays
+ * is_needed_for_commit stores the log index of a refused entry in group->refused_index, and times how long that entry stays
  * uncommitted. This function resets it to 0 when the entry commits, or the disk has space again. */
 static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
                                                struct raft_packet *shortened)
 {
     /* The normal case: the disk is not full, so accept everything. */
     if (!refuses(group->node, WORK_REPLICATION)) {
-        group->refused = 0;
+        group->refused_index = 0;
         return packet;
     }
     /* The leader offers a copy of the slot's rows (an install). Do not begin one without space; the leader will repeat
      * the offer. */
     if (packet->kind == RAFT_INSTALL && group->state != REPLICA_INSTALLING)
         return NULL;
-    if (group->refused != 0 && packet->commit >= group->refused)
-        group->refused = 0; /* the refused entry was committed without this replica */
+    if (group->refused_index != 0 && packet->commit >= group->refused_index)
+        group->refused_index = 0; /* the refused entry was committed without this replica */
 
     uint32_t acceptable_count = count_acceptable(group->node, packet);
     if (acceptable_count == packet->entries_count)
@@ -719,6 +719,6 @@ const struct raft_packet *space_admit(struct group *group, const struct raft_pac
     if (!space_has_share(group->node))
         return NULL;
 
-    space_take(group->node, bytes);
+    space_use_share(group->node, bytes);
     return accepted;
 }

@@ -76,6 +76,6 @@ bool space_has_share(const struct node *node);
 /* Subtracts an accepted log entry from the share, and asks for a measurement once half of the share is used. Do not
  * call it for a refused entry: that entry is retried after each measurement, and so would cause measurements without
  * end. */
-void space_take(struct node *node, uint64_t bytes);
+void space_use_share(struct node *node, uint64_t bytes);
 
 #endif

@@ -86,7 +86,7 @@ static void prefetch_delete(struct node *node, slot_id call_slot, uint64_t slot_
 }
 
 /* A visitor for store_visit_jobs: stores the log index of the first job, and ends the visit. */
-static bool take_log_index(void *log_index, const struct job_entry *entry)
+static bool save_first_log_index(void *log_index, const struct job_entry *entry)
 {
     *(uint64_t *)log_index = entry->log_index;
     return false;
@@ -116,7 +116,7 @@ static void prefetch_job(struct node *node, slot_id call_slot, uint64_t id_hash)
         /* Find the job's log index by the hash, and its row by the log index. The row has the id that read_job
          * needs. */
         enum err err = store_visit_jobs(node->store, /* snapshot */ NULL, slot, jobs_with_id_hash(id_hash),
-                                        take_log_index, &log_index);
+                                        save_first_log_index, &log_index);
         if (err == OK)
             err = store_get_delete_job(node->store, /* snapshot */ NULL, slot, log_index, &value, &row);
         if (err == OK)

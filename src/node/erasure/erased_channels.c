@@ -15,11 +15,11 @@
  *   purge     to remove the bytes of deleted messages from all files of a node
  *   erasure   a delete, an edit or a job with `erase`: its client has asked for a purge at once
  *   job       deletes the messages of a *selection* of users and channels, in many steps
- *   part      the range of log indexes (before.erased, target] whose erasures one run of the purge removes from a
- *             slot. Earlier runs have removed those up to before.erased
+ *   part      the range of log indexes (before.erasures_through, target] whose erasures one run of the purge removes from a
+ *             slot. Earlier runs have removed those up to before.erasures_through
  *   user row  says that a user has written in a channel. Its key has the user's name
  *   forget    to remove an empty channel together with its name
- *   search    struct channel_search. It *fails* when is_known becomes false: the channels then count as unknown */
+ *   search    struct channel_search. It *fails* when is_ok becomes false: the channels then count as unknown */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -32,42 +32,42 @@ struct channel_search {
     const struct purge_part *part;
     uint32_t max;
     struct erased_channels *found;
-    struct map *unnamed;      /* owned; the channels that jobs list by their numbers, and that have no name yet */
-    struct store_value value; /* for the row of a job */
-    bool is_known;            /* false ends the search */
+    struct map *unresolved_numbers; /* owned; the channels that jobs list by their numbers, and that have no name yet */
+    struct store_value value;       /* for the row of a job */
+    bool is_ok;                     /* false ends the search */
 };
 
 /* ---- the set of channels ---------------------------------------------------------------------- */
 
-/* Returns the channel's key in the map `names`: its type, followed by its id. The key is built in `space`. */
-static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
+/* Returns the channel's key in the map `names`: its type, followed by its id. The key is built in `key_buffer`. */
+static struct bytes key_of(struct channel channel, uint8_t key_buffer[static 1 + CHANNEL_ID_MAX_BYTES])
 {
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
-    space[0] = channel.type;
+    key_buffer[0] = channel.type;
     for (size_t i = 0; i < channel.id.len; i++)
-        space[1 + i] = channel.id.data[i];
-    return bytes_of(space, 1 + channel.id.len);
+        key_buffer[1 + i] = channel.id.data[i];
+    return bytes_of(key_buffer, 1 + channel.id.len);
 }
 
 bool erased_channels_has(const struct erased_channels *channels, struct channel channel)
 {
-    uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
-    return map_find(channels->names, key_of(channel, space)) != NULL;
+    uint8_t key_buffer[1 + CHANNEL_ID_MAX_BYTES];
+    return map_find(channels->names, key_of(channel, key_buffer)) != NULL;
 }
 
 /* Adds the channel, unless it was found before. The search fails if there are more than search->max. */
 static void add_channel(struct channel_search *search, struct channel channel)
 {
     struct erased_channels *found = search->found;
-    uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
+    uint8_t key_buffer[1 + CHANNEL_ID_MAX_BYTES];
 
     /* The map is used as a set. Its values only have to be other than NULL. */
-    if (map_put(found->names, key_of(channel, space), found) != NULL)
+    if (map_put(found->names, key_of(channel, key_buffer), found) != NULL)
         return;
 
     found->items = alloc_grow(found->items, found->count, &found->capacity, sizeof(*found->items));
     found->items[found->count++] = (struct channel){channel.type, arena_copy(&found->arena, channel.id)};
-    search->is_known &= found->count <= search->max;
+    search->is_ok &= found->count <= search->max;
 }
 
 void erased_channels_done(struct erased_channels *channels)
@@ -85,23 +85,23 @@ static void add_channels_of_records(struct channel_search *search)
 {
     const struct purge_part *part = search->part;
     struct store_iter *iter = store_iter_delete_log(search->store, NULL, part->slot, /* channel */ NULL,
-                                                    part->before.erased + 1, part->target);
-    while (search->is_known && store_iter_next(iter)) {
+                                                    part->before.erasures_through + 1, part->target);
+    while (search->is_ok && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->origin.erases)
             add_channel(search, record->channel);
     }
-    search->is_known &= store_iter_done(iter) == OK;
+    search->is_ok &= store_iter_done(iter) == OK;
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* Notes the channel numbers in `list` (each an le64), so that add_numbered looks up their names. search->unnamed is
+/* Notes the channel numbers in `list` (each an le64), so that resolve_channel_numbers looks up their names. search->unresolved_numbers is
  * used as a set, so the value does not matter. */
-static void add_numbers(struct channel_search *search, struct bytes list)
+static void queue_channel_numbers(struct channel_search *search, struct bytes list)
 {
     for (struct reader numbers = reader_of(list); reader_left(&numbers) > 0;)
-        map_put_u64(search->unnamed, reader_le64(&numbers), search);
+        map_put_u64(search->unresolved_numbers, reader_le64(&numbers), search);
 }
 
 /* Adds all channels of the slot that match the channel type and the prefix of a job's selection. */
@@ -110,9 +110,9 @@ static void add_selected(struct channel_search *search, const struct selection *
     struct store_iter *iter =
         store_iter_channels(search->store, NULL, search->part->slot, type_filter_get(selection->channel_type),
                             selection->channel_prefix, (struct channel){0});
-    while (search->is_known && store_iter_next(iter))
+    while (search->is_ok && store_iter_next(iter))
         add_channel(search, store_iter_channel(iter));
-    search->is_known &= store_iter_done(iter) == OK;
+    search->is_ok &= store_iter_done(iter) == OK;
 }
 
 /* Adds the channels that an ended job covers.
@@ -123,12 +123,12 @@ static void add_channels_of_job(struct channel_search *search, const struct row_
 {
     if (job_has_users(job)) {
         /* A job by user lists the channels in which its users had written. Fail if that list is incomplete. */
-        search->is_known &= job->lists_user_channels;
-        add_numbers(search, job->user_channels);
+        search->is_ok &= job->lists_user_channels;
+        queue_channel_numbers(search, job->user_channels);
     } else if ((job->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0) {
         /* The selection no longer names its channels, so use their numbers. Fail if the job has not kept them. */
-        search->is_known &= job->channels != JOB_CHANNELS_UNKNOWN;
-        add_numbers(search, job->channel_numbers);
+        search->is_ok &= job->channels != JOB_CHANNELS_UNKNOWN;
+        queue_channel_numbers(search, job->channel_numbers);
     } else {
         /* The selection still says which channels are meant. */
         add_selected(search, &job->selection);
@@ -144,43 +144,43 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     struct row_delete_job job;
     enum err err =
         store_get_delete_job(search->store, /* snapshot */ NULL, part->slot, entry->log_index, &search->value, &job);
-    search->is_known &= err == OK;
-    if (!search->is_known)
+    search->is_ok &= err == OK;
+    if (!search->is_ok)
         return false;
 
     /* A job concerns erasures if it is one, or if it has deleted all messages of a user. In the second case it has also
      * removed the user rows. A later erasure of the user could then not find the channels whose files still have the
      * user's bytes. So these channels are purged now. */
-    bool has_ended_in_part = job.ended_index > part->before.erased && job.ended_index <= part->target;
+    bool has_ended_in_part = job.ended_index > part->before.erasures_through && job.ended_index <= part->target;
     if (has_ended_in_part && job_concerns_erasures(&job))
         add_channels_of_job(search, &job);
-    return search->is_known;
+    return search->is_ok;
 }
 
-/* Adds the channels in search->unnamed. No index leads from a number to a name, so this scans the slot's channels.
+/* Adds the channels in search->unresolved_numbers. No index leads from a number to a name, so this scans the slot's channels.
  * The search fails if a number is not found. */
-static void add_numbered(struct channel_search *search)
+static void resolve_channel_numbers(struct channel_search *search)
 {
-    if (map_count(search->unnamed) == 0)
+    if (map_count(search->unresolved_numbers) == 0)
         return;
 
     const int all_types = -1;
     struct store_iter *iter =
         store_iter_channels(search->store, NULL, search->part->slot, all_types, BYTES_NONE, (struct channel){0});
-    while (search->is_known && map_count(search->unnamed) > 0 && store_iter_next(iter))
-        if (map_remove_u64(search->unnamed, store_iter_channel_row(iter)->number) != NULL)
+    while (search->is_ok && map_count(search->unresolved_numbers) > 0 && store_iter_next(iter))
+        if (map_remove_u64(search->unresolved_numbers, store_iter_channel_row(iter)->number) != NULL)
             add_channel(search, store_iter_channel(iter));
-    search->is_known &= store_iter_done(iter) == OK && map_count(search->unnamed) == 0;
+    search->is_ok &= store_iter_done(iter) == OK && map_count(search->unresolved_numbers) == 0;
 }
 
 /* Adds the channels of the delete jobs that have ended since the slot's erasures were last purged. */
 static void add_channels_of_jobs(struct channel_search *search)
 {
     const struct purge_part *part = search->part;
-    enum err err =
-        store_visit_jobs(search->store, NULL, part->slot, jobs_changed_after(part->before.erased), visit_job, search);
-    search->is_known &= err == OK;
-    add_numbered(search);
+    enum err err = store_visit_jobs(search->store, NULL, part->slot, jobs_changed_after(part->before.erasures_through),
+                                    visit_job, search);
+    search->is_ok &= err == OK;
+    resolve_channel_numbers(search);
 }
 
 /* ---- what hides channels ---------------------------------------------------------------------- */
@@ -191,15 +191,15 @@ bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part
     if (msg_get_slot_state(msg, part->slot, &state, NULL) != OK)
         return false;
 
-    /* The search needs all records of erasures and all rows of jobs above before.erased. But those up to the log index
+    /* The search needs all records of erasures and all rows of jobs above before.erasures_through. But those up to the log index
      * requested_floor may have been removed. */
-    if (state.requested_floor > part->before.erased)
+    if (state.requested_floor > part->before.erasures_through)
         return false;
 
     /* The search cannot find a forgotten channel, which has neither a name nor user rows. Its deleted messages may
      * still be in the files, unless all deletes are purged up to the log index at which a channel was last
      * forgotten. */
-    return state.forgotten <= part->before.index;
+    return state.forgotten <= part->before.deletes_through;
 }
 
 bool erased_channels_find(struct store *store, const struct purge_part *part, uint32_t max, struct erased_channels *ret)
@@ -208,12 +208,12 @@ bool erased_channels_find(struct store *store, const struct purge_part *part, ui
     arena_init(&ret->arena);
 
     struct channel_search search = {
-        .store = store, .part = part, .max = max, .found = ret, .unnamed = map_new(), .is_known = true};
+        .store = store, .part = part, .max = max, .found = ret, .unresolved_numbers = map_new(), .is_ok = true};
     store_value_init(&search.value);
     add_channels_of_records(&search);
     add_channels_of_jobs(&search);
     store_value_done(&search.value);
-    map_free(search.unnamed, NULL);
+    map_free(search.unresolved_numbers, NULL);
 
-    return search.is_known;
+    return search.is_ok;
 }

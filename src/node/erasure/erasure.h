@@ -37,17 +37,17 @@ void purge_tick(struct node *node);
 void purge_request_reread(struct group *group);
 /* Call it when a delete was applied. It purges nothing itself: it notes that a purge is needed, and counts the delete
  * for the metrics. */
-void purge_deleted(struct group *group, const struct msg_delete_result *deleted);
+void purge_on_delete(struct group *group, const struct msg_delete_result *deleted);
 /* Notes that the whole slot must be purged again. Call it when the next disk job removes the replica's rows. */
-void purge_dropped(struct group *group);
+void purge_on_replica_dropped(struct group *group);
 /* Notes what must be purged because of an install. Call it when the install begins. The new rows are the slot's state
  * at log index `index`. is_full says that the install replaces all rows, and not only the changed ones. */
-void purge_replaced(struct group *group, raft_index index, bool is_full);
+void purge_on_install(struct group *group, raft_index index, bool is_full);
 /* Notes that a purge is needed for discarded log entries, whose payloads stay in the log's files. Call it when the next
  * disk job discards entries that were never applied, beginning at log index `from`. */
-void purge_discarded(struct group *group, raft_index from);
+void purge_on_entries_discarded(struct group *group, raft_index from);
 /* Returns the log index up to which the deletes of this scope are purged from all files of this node; 0 if none is. */
-raft_index purge_get(struct group *group, enum purge_scope scope);
+raft_index purge_done_through(struct group *group, enum purge_scope scope);
 
 /* Returns a static string that tells the operator what holds up the slot's purge. Returns NULL if nothing does, or if
  * the slot has nothing to purge. */
@@ -63,7 +63,7 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret);
 struct proofs *proofs_new(uint32_t slots);
 void proofs_free(struct proofs *proofs);                           /* no call and no background work may be open */
 void proofs_each_second(struct node *node);                        /* call it once a second */
-void proof_reread(struct group *group);                            /* the slot may have something new to prove */
+void proof_request_reread(struct group *group);                    /* the slot may have something new to prove */
 void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF command was applied, with this result */
 /* Ends a NODE_CALL_REPLICAS call, with which the leader has asked all nodes how far they have applied and purged the
  * slot. The answers are in call->admin. If they prove something new, this proposes a PROOF command, and the call ends

@@ -20,7 +20,7 @@
  *   former replica  a node that no longer is a member of the slot, but may still have its bytes
  *   call            an asynchronous operation (struct node_call), which may be carried out by another node
  *   prefetch        reads rows on another thread, so that the node's event loop need not wait for the disk.
- *                   reads_pass starts one if it is needed, and then returns false */
+ *                   reads_are_ready starts one if it is needed, and then returns false */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -39,8 +39,8 @@
 enum { CALL_MS = 5000 };
 
 struct slot_proof {
-    struct msg_unproven known; /* as last read. Its `proven` may be lower than what the slot has recorded */
-    raft_term read_term;       /* the term in which `known` was read; 0: it must be read again */
+    struct msg_unproven cached; /* as last read. Its `proven` may be lower than what the slot has recorded */
+    raft_term cached_in_term;   /* the term in which `cached` was read; 0: it must be read again */
     struct reads_gate gate;
     struct node_call call; /* the periodic call */
     bool is_calling;
@@ -68,16 +68,16 @@ void proofs_free(struct proofs *proofs)
     free(proofs);
 }
 
-void proof_reread(struct group *group)
+void proof_request_reread(struct group *group)
 {
-    proof_of(group)->read_term = 0;
+    proof_of(group)->cached_in_term = 0;
 }
 
 void proof_applied(struct group *group, struct msg_proven proven)
 {
     assert_in_tests(proven.purged <= proven.applied);
-    proof_of(group)->known.proven = proven;
-    proof_reread(group);
+    proof_of(group)->cached.proven = proven;
+    proof_request_reread(group);
 }
 
 /* ---- what the answers prove ------------------------------------------------------------------- */
@@ -93,7 +93,7 @@ static bool has_member(const struct node_admin *answers, node_id id)
 
 /* Whether the answers cover every node concerned. They do not if the slot has got a new member since the call began,
  * or if the array of answers is full, so that former replicas may have been left out. */
-static bool cover_all_nodes(const struct group *group, const struct node_admin *answers)
+static bool answers_cover_all_nodes(const struct group *group, const struct node_admin *answers)
 {
     node_id members[GROUP_NODES_MAX];
     uint8_t count = group_list_nodes(group, members);
@@ -143,15 +143,15 @@ static bool newly_covers(raft_index new_index, raft_index old_index, raft_index 
  * or purged. */
 static bool proves_something_new(const struct group *group, const struct node_call *call, struct command_proof proof)
 {
-    const struct msg_unproven *known = &proof_of(group)->known;
+    const struct msg_unproven *cached = &proof_of(group)->cached;
     bool is_periodic = call == &proof_of(group)->call;
-    raft_index to_apply = is_periodic ? known->unapplied : call->replicas.delete_index;
-    raft_index to_erase = is_periodic ? known->unerased : call->replicas.delete_index;
-    raft_index to_purge = is_periodic ? known->unpurged : call->replicas.delete_index;
+    raft_index to_apply = is_periodic ? cached->unapplied : call->replicas.delete_index;
+    raft_index to_erase = is_periodic ? cached->unerased : call->replicas.delete_index;
+    raft_index to_purge = is_periodic ? cached->unpurged : call->replicas.delete_index;
 
-    return newly_covers(proof.applied, known->proven.applied, to_apply) ||
-           newly_covers(proof.erased, known->proven.erased, to_erase) ||
-           newly_covers(proof.purged, known->proven.purged, to_purge);
+    return newly_covers(proof.applied, cached->proven.applied, to_apply) ||
+           newly_covers(proof.erased, cached->proven.erased, to_erase) ||
+           newly_covers(proof.purged, cached->proven.purged, to_purge);
 }
 
 /* Whether the slot should record the proof that the answers to the call give. */
@@ -166,7 +166,7 @@ static bool should_record(const struct group *group, const struct node_call *cal
     if (!replica_is_complete(group) || replica_is_halted(group) || group->is_undecided)
         return false;
 
-    return cover_all_nodes(group, call->admin) && proves_something_new(group, call, proof);
+    return answers_cover_all_nodes(group, call->admin) && proves_something_new(group, call, proof);
 }
 
 /* Asserts that the proof claims no more than the leader has asked about (delete_index), and than each node has answered
@@ -215,17 +215,17 @@ static void prefetch_unproven(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; read_unproven reports the error */
 }
 
-/* Fills proof->known, the leader's cached copy of the slot's proof and of the oldest deletes that it does not cover.
+/* Fills proof->cached, the leader's cached copy of the slot's proof and of the oldest deletes that it does not cover.
  * Returns false after a read error, or if the rows must be prefetched first. */
 static bool read_unproven(struct group *group, struct slot_proof *proof)
 {
     struct msg_unproven found;
 
-    /* The copy is valid for the Raft term in which it was read. When the slot gets something new to prove, proof_reread
-     * resets read_term. */
-    if (proof->read_term == group->term)
+    /* The copy is valid for the Raft term in which it was read. When the slot gets something new to prove, proof_request_reread
+     * resets cached_in_term. */
+    if (proof->cached_in_term == group->term)
         return true;
-    if (!reads_pass(&proof->gate, group, prefetch_unproven, /* unused arg */ 0))
+    if (!reads_are_ready(&proof->gate, group, prefetch_unproven, /* unused arg */ 0))
         return false;
 
     enum err err = msg_find_unproven(group->node->msg, group->slot, &found);
@@ -237,23 +237,23 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
         return false;
 
     assert_in_tests(found.proven.purged <= found.proven.applied);
-    proof->known = found;
-    proof->read_term = group->term;
+    proof->cached = found;
+    proof->cached_in_term = group->term;
     return true;
 }
 
 /* Whether it is worth asking all nodes now, because their answers would probably advance the proof.
  *
- * `known` has the log indexes that are next to be proven, each 0 if there is none: the oldest delete not proven to be
+ * `cached` has the log indexes that are next to be proven, each 0 if there is none: the oldest delete not proven to be
  * applied (unapplied), the oldest delete not proven to be purged (unpurged), and the oldest erasure not proven to be
  * purged (unerased). It is enough that all nodes may have got past one of the three. */
-static bool is_worth_asking(struct group *group, const struct msg_unproven *known)
+static bool is_worth_asking(struct group *group, const struct msg_unproven *cached)
 {
-    bool may_be_applied = known->unapplied != 0;
+    bool may_be_applied = cached->unapplied != 0;
 
     /* No purge can be proven before this node has done its own. */
-    bool is_purged_here = known->unpurged != 0 && purge_get(group, PURGE_ALL) >= known->unpurged;
-    bool is_erased_here = known->unerased != 0 && purge_get(group, PURGE_ERASURES) >= known->unerased;
+    bool is_purged_here = cached->unpurged != 0 && purge_done_through(group, PURGE_ALL) >= cached->unpurged;
+    bool is_erased_here = cached->unerased != 0 && purge_done_through(group, PURGE_ERASURES) >= cached->unerased;
     bool may_be_purged = is_purged_here || is_erased_here;
 
     /* All peers must have got that far too. Raft knows how far each has applied. It does not know how far each has
@@ -261,7 +261,7 @@ static bool is_worth_asking(struct group *group, const struct msg_unproven *know
     struct raft_status status;
     raft_status(group->raft, &status);
     for (uint32_t i = 0; i < status.peers_count; i++) {
-        may_be_applied &= status.peers[i].applied >= known->unapplied;
+        may_be_applied &= status.peers[i].applied >= cached->unapplied;
         may_be_purged &= node_peer_is_up(group->node, status.peers[i].peer);
     }
     return may_be_applied || may_be_purged;
@@ -282,7 +282,7 @@ static void prove_slot(struct group *group, struct slot_proof *proof)
 {
     if (group->role != RAFT_LEADER || !replica_is_complete(group) || proof->is_calling)
         return;
-    if (!read_unproven(group, proof) || !is_worth_asking(group, &proof->known))
+    if (!read_unproven(group, proof) || !is_worth_asking(group, &proof->cached))
         return;
 
     /* Ask about all deletes that this node has applied. proof_finish_call records what the answers prove. */
@@ -309,7 +309,7 @@ void proof_get_overdue(const struct group *group, struct node_metrics *ret)
     const struct slot_proof *proof = proof_of(group);
 
     /* job_ms is the cluster time since which a job has waited for that proof; 0: none waits. */
-    if (proof->known.job_ms != 0)
+    if (proof->cached.job_ms != 0)
         overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot,
-                      (int64_t)(node_time_ms(group->node) - proof->known.job_ms), "replica_behind");
+                      (int64_t)(node_time_ms(group->node) - proof->cached.job_ms), "replica_behind");
 }

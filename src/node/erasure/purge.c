@@ -61,25 +61,25 @@ struct pass {
     enum pass_state state;
     uint64_t entered_ms; /* when the state was entered */
 
-    uint64_t resume_ms;       /* no pass of this kind begins before this time */
-    const char *postponed_by; /* static string: why the last one could not rewrite the tables, or NULL */
+    uint64_t retry_at_ms;     /* no pass of this kind begins before this time */
+    const char *last_failure; /* static string: why the last one could not rewrite the tables, or NULL */
 
     uint64_t began_ms;
-    uint64_t began_cluster_ms; /* the cluster time at which the slots had applied their targets */
-    const char *blocked_by;    /* static string: what the pass waits for, or NULL */
-    uint32_t last_old_log;     /* RENEWING: the log files up to this number must be deleted */
-    uint64_t clean_ms;         /* CLEAN, SAVING: the cluster time at which the files became clean */
+    uint64_t began_cluster_ms;  /* the cluster time at which the slots had applied their targets */
+    const char *blocked_by;     /* static string: what the pass waits for, or NULL */
+    uint32_t last_old_log_file; /* RENEWING: the log files up to this number must be deleted */
+    uint64_t clean_ms;          /* CLEAN, SAVING: the cluster time at which the files became clean */
     struct disk_task save;
 
     /* In PASS_REWRITING, the background thread owns the scopes of `parts`, and the fields after parts_count. */
     struct node_background_job rewrite;
     struct purge_part *parts; /* owned: what the pass does for each of its slots; has room for all slots */
     uint32_t parts_count;
-    struct store_purge files;
-    bool has_key_ranges; /* files has the keys of the pass; there may be none */
-    /* kept_by, err and why are the results of store_purge. kept_by says what prevents the deletion of old tables;
+    struct store_purge table_purge;
+    bool has_key_ranges; /* table_purge has the keys of the pass; there may be none */
+    /* tables_kept_by, err and why are the results of store_purge. tables_kept_by says what prevents the deletion of old tables;
      * NULL: nothing. */
-    const char *kept_by;
+    const char *tables_kept_by;
     enum err err;
     struct why why;
 };
@@ -88,12 +88,12 @@ struct purge {
     struct purge_slot *slots; /* owned; one for each slot */
     struct pass passes[PASS_KINDS];
 
-    uint64_t scanned_ms; /* when scan_slots last ran */
-    slot_id next_reread; /* the first slot that the next scan rereads in rotation (scan_slots) */
-    bool has_new_scan;   /* choose_working_pass has not used the last scan yet */
+    uint64_t scanned_ms;         /* when scan_slots last ran */
+    slot_id next_slot_to_reread; /* the first slot that the next scan rereads in rotation (scan_slots) */
+    bool has_new_scan;           /* choose_working_pass has not used the last scan yet */
 
     uint64_t urgent_due_since_ms; /* since when an urgent pass is due, but waits for running erasures; 0: it does not */
-    uint64_t routine_until_ms;    /* the routine pass keeps its turn until a step ends at this time or later */
+    uint64_t routine_priority_until_ms; /* the routine pass keeps its turn until a step ends at this time or later */
 };
 
 typedef void pass_tick(struct node *node, struct pass *pass);
@@ -117,8 +117,8 @@ static pass_tick retry_rewrite, shorten_logs, renew_log, check_log_files, start_
 /* clang-format on */
 
 static const struct {
-    pass_tick *tick; /* NULL: choose_working_pass, rewrite_done or save_done leaves the state */
-    unsigned next;   /* the states that may follow */
+    pass_tick *tick;       /* NULL: choose_working_pass, rewrite_done or save_done leaves the state */
+    unsigned allowed_next; /* the states that may follow */
 } states[PASS_STATES] = {
 #define X(state, tick, next) [PASS_##state] = {tick, next},
     STATE_ROWS(X)
@@ -139,7 +139,7 @@ static bool waits_for_snapshot(const struct pass *pass)
 /* Moves the pass to its next state. blocked_by says what that state waits for: a static string, or NULL. */
 static void enter_state(struct node *node, struct pass *pass, enum pass_state next, const char *blocked_by)
 {
-    assert(states[pass->state].next & 1u << next); /* STATE_ROWS allows this transition */
+    assert(states[pass->state].allowed_next & 1u << next); /* STATE_ROWS allows this transition */
     pass->state = next;
     pass->entered_ms = node->now_ms;
     pass->blocked_by = blocked_by;
@@ -165,13 +165,14 @@ static void end_pass(struct node *node, struct pass *pass)
     struct purge *purge = node->purge;
     for (uint32_t i = 0; i < node->groups_count; i++)
         purge->slots[i].parts[pass->kind] = NULL;
-    store_purge_done(&pass->files);
+    store_purge_done(&pass->table_purge);
     pass->has_key_ranges = false;
 
     /* Urgent passes must not starve a paused routine pass. So it may now work for as long as this pass has taken, up to
      * NODE_PURGE_TURN_MS. */
     if (pass->kind == PASS_URGENT)
-        purge->routine_until_ms = node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_TURN_MS);
+        purge->routine_priority_until_ms =
+            node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_TURN_MS);
     enter_state(node, pass, PASS_IDLE, /* blocked_by */ NULL);
 }
 
@@ -188,8 +189,8 @@ static void scan_slots(struct node *node)
      * announcement must not prevent a purge. So announce one for a few slots in each scan, such that every slot has its
      * turn within NODE_PURGE_REREAD_SCANS scans. */
     for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
-        purge_request_reread(&node->groups[purge->next_reread]);
-        purge->next_reread = (purge->next_reread + 1) % node->groups_count;
+        purge_request_reread(&node->groups[purge->next_slot_to_reread]);
+        purge->next_slot_to_reread = (purge->next_slot_to_reread + 1) % node->groups_count;
     }
 
     /* Find what is due in each slot, and count its unpurged deletes for the metrics. The counting reads at most
@@ -209,10 +210,10 @@ static void scan_slots(struct node *node)
     }
 }
 
-/* Whether the files still have deleted bytes of the slot (due.since_ms is 0 if not), or rows of a dropped replica. */
+/* Whether the files still have deleted bytes of the slot (due.oldest_unpurged_ms is 0 if not), or rows of a dropped replica. */
 static bool has_unpurged_bytes(const struct purge_slot *slot)
 {
-    return slot->due.since_ms != 0 || slot->purged.state == PURGED_DROPPED;
+    return slot->due.oldest_unpurged_ms != 0 || slot->purged.state == PURGED_DROPPED;
 }
 
 /* Whether a pass can purge the slot now. */
@@ -234,13 +235,13 @@ static bool can_purge(const struct group *group)
  * postponed. */
 static bool is_pass_due(struct node *node, struct pass *pass)
 {
-    if (pass->state != PASS_IDLE || node->now_ms < pass->resume_ms)
+    if (pass->state != PASS_IDLE || node->now_ms < pass->retry_at_ms)
         return false;
 
     for (uint32_t i = 0; i < node->groups_count; i++)
         if (purge_is_due(node, &node->purge->slots[i], pass->kind) && can_purge(&node->groups[i]))
             return true;
-    pass->postponed_by = NULL;
+    pass->last_failure = NULL;
     return false;
 }
 
@@ -276,7 +277,8 @@ static void add_part(struct pass *pass, const struct group *group)
                                 .target = replica_is_complete(group) ? group->applied : 0,
                                 .scope = pass->kind == PASS_URGENT ? PURGE_ERASURES : PURGE_ALL,
                                 .later_at_start = slot->counts.later};
-    assert_in_tests(part->target >= part->before.erased); /* the index up to which erasures are purged never falls */
+    assert_in_tests(part->target >=
+                    part->before.erasures_through); /* the index up to which erasures are purged never falls */
     slot->parts[pass->kind] = part;
 }
 
@@ -290,7 +292,7 @@ static void plan_pass(struct node *node, struct pass *pass)
             add_part(pass, &node->groups[i]);
 
     /* Only a routine pass rewrites in steps, between which an urgent pass can run. */
-    pass->files.takes_steps = pass->kind == PASS_ROUTINE;
+    pass->table_purge.takes_steps = pass->kind == PASS_ROUTINE;
     pass->began_ms = node->now_ms;
     pass->began_cluster_ms = node_time_ms(node);
     if (pass->kind == PASS_ROUTINE)
@@ -334,11 +336,11 @@ static void choose_working_pass(struct node *node)
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
 
     /* Urgent passes must not starve the routine pass. So after each urgent pass, the routine pass has priority until
-     * routine_until_ms. If it has paused before that time (at entered_ms), it gets another step first. */
-    bool has_routine_turn = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_until_ms;
+     * routine_priority_until_ms. If it has paused before that time (at entered_ms), it gets another step first. */
+    bool routine_has_priority = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_priority_until_ms;
 
     /* What is due is found by scan_slots, once a second. So plan passes only once after each scan. */
-    if (purge->has_new_scan && !has_routine_turn) {
+    if (purge->has_new_scan && !routine_has_priority) {
         purge->has_new_scan = false;
         if (is_pass_due(node, routine))
             plan_pass(node, routine);
@@ -367,26 +369,26 @@ static void rewrite_run(struct node_background_job *job)
     struct node *node = job->node;
     struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
 
-    /* The first run collects the key ranges in pass->files. A slot with too many is rewritten as a whole. Later runs
+    /* The first run collects the key ranges in pass->table_purge. A slot with too many is rewritten as a whole. Later runs
      * continue the rewrite. */
     if (!pass->has_key_ranges) {
         uint32_t max_ranges = NODE_PURGE_RANGES_MAX / pass->parts_count;
         for (uint32_t i = 0; i < pass->parts_count; i++)
-            purge_add_keys(node->store, node->msg, &pass->parts[i], max_ranges, &pass->files);
+            purge_add_keys(node->store, node->msg, &pass->parts[i], max_ranges, &pass->table_purge);
         pass->has_key_ranges = true;
     }
 
-    pass->err = store_purge(node->store, &pass->files, &pass->kept_by, &pass->why);
+    pass->err = store_purge(node->store, &pass->table_purge, &pass->tables_kept_by, &pass->why);
 }
 
 /* Ends a pass that cannot rewrite the tables. After pause_ms, a new pass chooses its slots again. `cause` is a
  * static string, and is logged only when it changes. */
 static void postpone(struct node *node, struct pass *pass, const char *cause, uint64_t pause_ms)
 {
-    if (pass->postponed_by != cause)
+    if (pass->last_failure != cause)
         log_warn("node", "the purge of deleted messages is postponed", "blocked_by=%s", cause);
-    pass->postponed_by = cause;
-    pass->resume_ms = node->now_ms + pause_ms;
+    pass->last_failure = cause;
+    pass->retry_at_ms = node->now_ms + pause_ms;
     end_pass(node, pass);
 }
 
@@ -416,19 +418,19 @@ static void rewrite_done(struct node_background_job *job)
         return;
     }
 
-    pass->postponed_by = NULL; /* stop reporting the cause of an earlier failure */
+    pass->last_failure = NULL; /* stop reporting the cause of an earlier failure */
 
-    /* kept_by is the store's reason why tables with deleted bytes still exist, or NULL if none is left. */
-    if (pass->kept_by == NULL) {
+    /* tables_kept_by is the store's reason why tables with deleted bytes still exist, or NULL if none is left. */
+    if (pass->tables_kept_by == NULL) {
         /* The tables are clean. The Raft logs are next, each up to the entry that is applied at this moment. */
         for (uint32_t i = 0; i < node->groups_count; i++)
             node->purge->slots[i].shorten_to_index = node->groups[i].applied;
         enter_state(node, pass, PASS_SHORTENING, /* blocked_by */ NULL);
-    } else if (strcmp(pass->kept_by, STORE_PURGE_PAUSED) == 0) { /* one step is done, and more follow */
+    } else if (strcmp(pass->tables_kept_by, STORE_PURGE_PAUSED) == 0) { /* one step is done, and more follow */
         enter_state(node, pass, PASS_PAUSED, /* blocked_by */ NULL);
     } else {
         /* The old tables are still in use, for example by a snapshot. Wait, and try again. */
-        enter_state(node, pass, PASS_TABLES_KEPT, pass->kept_by);
+        enter_state(node, pass, PASS_TABLES_KEPT, pass->tables_kept_by);
     }
 }
 
@@ -464,7 +466,7 @@ static void shorten_logs(struct node *node, struct pass *pass)
 static void renew_log(struct node *node, struct pass *pass)
 {
     uint32_t oldest;
-    store_get_log_files(node->store, &oldest, &pass->last_old_log);
+    store_get_log_files(node->store, &oldest, &pass->last_old_log_file);
     disk_renew_log(node);
     enter_state(node, pass, PASS_RENEWING, "raft_log");
 }
@@ -474,7 +476,7 @@ static void check_log_files(struct node *node, struct pass *pass)
 {
     uint32_t oldest, newest;
     store_get_log_files(node->store, &oldest, &newest);
-    if (oldest > pass->last_old_log) {
+    if (oldest > pass->last_old_log_file) {
         pass->clean_ms = node_time_ms(node);
         enter_state(node, pass, PASS_CLEAN, /* blocked_by */ NULL);
     } else if (ms_in_state(node, pass) > NODE_PURGE_WAIT_MS) { /* the disk was full, or more entries must be copied */
@@ -491,11 +493,11 @@ static void assert_files_are_clean(const struct node *node, const struct pass *p
     /* The rewrite of the tables has run and succeeded, and no old table is left. */
     assert(pass->has_key_ranges);
     assert(pass->err == OK);
-    assert(pass->kept_by == NULL);
+    assert(pass->tables_kept_by == NULL);
 
     uint32_t oldest, newest;
     store_get_log_files(node->store, &oldest, &newest);
-    assert_in_tests(oldest > pass->last_old_log); /* the old files of the Raft log are deleted */
+    assert_in_tests(oldest > pass->last_old_log_file); /* the old files of the Raft log are deleted */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_part *part = node->purge->slots[i].parts[pass->kind];
         if (part != NULL)
@@ -532,20 +534,20 @@ static void end_part(const struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
     const struct purge_part *part = slot->parts[pass->kind];
-    purged_index_saved(&slot->purged, part);
+    purged_index_advance(&slot->purged, part);
 
-    /* The part has purged only the erasures, so other deletes may still be pending. Clearing is_read makes scan_slots
+    /* The part has purged only the erasures, so other deletes may still be pending. Clearing has_read_deletes makes scan_slots
      * read the slot's list of deletes again, and find out. */
     if (part->scope == PURGE_ERASURES) {
-        slot->due.is_urgent = slot->due.is_read = false;
+        slot->due.is_urgent = slot->due.has_read_deletes = false;
         return;
     }
 
     /* The part has purged all deletes, so reset what is due. Any delete that is still unpurged was applied after the
-     * pass began, at began_cluster_ms. Keep that time in not_before_ms, as a bound on the age of such deletes. If an
+     * pass began, at began_cluster_ms. Keep that time in deletes_not_before_ms, as a bound on the age of such deletes. If an
      * install has begun, there is no bound (0), because it can bring deletes of any age. */
-    slot->due = (struct purge_due){.not_before_ms = replica_is_complete(group) ? pass->began_cluster_ms : 0};
-    purge_counts_drop(&slot->counts, part);
+    slot->due = (struct purge_due){.deletes_not_before_ms = replica_is_complete(group) ? pass->began_cluster_ms : 0};
+    purge_counts_subtract(&slot->counts, part);
 
     /* An urgent pass gets here too if it could not limit itself to the erasures, and has purged all deletes instead.
      * Take the slot out of a paused routine pass, whose work on it is then done. */
@@ -614,10 +616,10 @@ const char *purge_blocked_by(const struct group *group)
         return NULL;
 
     /* Only one pass works at a time, and both work on the same files. So an obstacle of either concerns this slot.
-     * postponed_by says why the last attempt has failed, and blocked_by what a running pass waits for. */
+     * last_failure says why the last attempt has failed, and blocked_by what a running pass waits for. */
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++) {
         const struct pass *pass = &group->node->purge->passes[kind];
-        const char *cause = pass->postponed_by != NULL ? pass->postponed_by : pass->blocked_by;
+        const char *cause = pass->last_failure != NULL ? pass->last_failure : pass->blocked_by;
         if (cause != NULL)
             return cause;
     }
@@ -655,7 +657,7 @@ struct purge *purge_new(uint32_t slots)
 void purge_free(struct purge *purge)
 {
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++) {
-        store_purge_done(&purge->passes[kind].files);
+        store_purge_done(&purge->passes[kind].table_purge);
         free(purge->passes[kind].parts);
     }
     free(purge->slots);

@@ -24,7 +24,7 @@ static void add_count(struct purge_count *sum, struct purge_count part)
     sum->bytes += part.bytes;
 }
 
-void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
+void purge_on_delete(struct group *group, const struct msg_delete_result *deleted)
 {
     struct purge_counts *counts = &purge_slot_of(group)->counts;
     purge_request_reread(group);
@@ -46,37 +46,37 @@ static void prefetch_records(struct node *node, slot_id slot, uint64_t counted_i
     (void)err; /* this only fills the cache; purge_counts_read reports the error */
 }
 
-enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *max)
+enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *records_left)
 {
     struct purge_counts *counts = &slot->counts;
     struct msg_deletes_sum sum = {0};
 
-    /* The first call starts the counting. From here on, purge_deleted counts each new delete. */
+    /* The first call starts the counting. From here on, purge_on_delete counts each new delete. */
     if (!counts->is_counting)
         *counts = (struct purge_counts){
-            .is_counting = true, .counted_index = slot->purged.index, .last_old_index = group->applied};
+            .is_counting = true, .counted_index = slot->purged.deletes_through, .last_old_index = group->applied};
 
     /* The records in (counted_index, last_old_index] are still to be counted. */
-    if (counts->counted_index >= counts->last_old_index || *max == 0)
+    if (counts->counted_index >= counts->last_old_index || *records_left == 0)
         return OK;
-    if (!reads_pass(&slot->counts_gate, group, prefetch_records, counts->counted_index))
+    if (!reads_are_ready(&slot->counts_gate, group, prefetch_records, counts->counted_index))
         return OK; /* a prefetch is loading the records; a later call counts them */
 
-    enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted_index, counts->last_old_index, *max,
-                                   &sum, /* why */ NULL);
+    enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted_index, counts->last_old_index,
+                                   *records_left, &sum, /* why */ NULL);
     if (err != OK)
         return err;
 
-    assert(sum.count <= *max);
+    assert(sum.count <= *records_left);
     add_count(&counts->old, (struct purge_count){.deletes = sum.count, .messages = sum.messages});
 
     /* If fewer records were found than allowed, there are no more. */
-    counts->counted_index = sum.count == *max ? sum.last_index : counts->last_old_index;
-    *max -= sum.count;
+    counts->counted_index = sum.count == *records_left ? sum.last_index : counts->last_old_index;
+    *records_left -= sum.count;
     return OK;
 }
 
-void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part)
+void purge_counts_subtract(struct purge_counts *counts, const struct purge_part *part)
 {
     /* The counting may have been reset during the pass, as when a copy from another node has replaced the slot's data.
      * If so, it is now either off or has begun again after the pass's target. It is then unknown which of the counted
@@ -114,7 +114,7 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
         has_old |= slot->counts.old.messages > 0;
         purge_offer_overdue(&node->groups[i], ret);
 
-        uint64_t since_s = slot->due.since_ms / 1000; /* 0: the slot has nothing to purge */
+        uint64_t since_s = slot->due.oldest_unpurged_ms / 1000; /* 0: the slot has nothing to purge */
         bool is_oldest = ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s;
         if (since_s != 0 && is_oldest)
             ret->unpurged_since_s = since_s;

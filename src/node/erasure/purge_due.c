@@ -27,7 +27,7 @@
  *                 may still be in the files
  *   cluster time  the wall-clock time on which a majority of the nodes agrees (node_time_ms). node->now_ms is
  *                 monotonic time
- *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk. reads_pass
+ *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk. reads_are_ready
  *                 starts one if it is needed, and then returns false */
 #include "node/disk/space.h"
 #include "node/erasure/purge_state.h"
@@ -36,21 +36,21 @@
 
 void purge_request_reread(struct group *group)
 {
-    purge_slot_of(group)->due.is_read = false;
-    proof_reread(group); /* the leader must also prove that all nodes have purged it (proof.c) */
+    purge_slot_of(group)->due.has_read_deletes = false;
+    proof_request_reread(group); /* the leader must also prove that all nodes have purged it (proof.c) */
 }
 
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms)
 {
-    /* since_ms is the time of the oldest thing to purge, and 0 only if there is none. known_ms is when this process
+    /* oldest_unpurged_ms is the time of the oldest thing to purge, and 0 only if there is none. noticed_ms is when this process
      * learned that there is one. */
-    if (due->since_ms == 0)
-        due->known_ms = node->now_ms;
-    if (due->since_ms == 0 || time_ms < due->since_ms)
-        due->since_ms = MAX(time_ms, 1);
+    if (due->oldest_unpurged_ms == 0)
+        due->noticed_ms = node->now_ms;
+    if (due->oldest_unpurged_ms == 0 || time_ms < due->oldest_unpurged_ms)
+        due->oldest_unpurged_ms = MAX(time_ms, 1);
 
     /* A time in the future comes from a wrong clock, so the real age is unknown. */
-    due->is_undated |= time_ms > node_time_ms(node) + NODE_PURGE_AHEAD_MS;
+    due->has_unknown_age |= time_ms > node_time_ms(node) + NODE_PURGE_AHEAD_MS;
 }
 
 /* Reads the slot's state, and its first delete record above both the purged index `purged` and the floor. A search
@@ -69,7 +69,7 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
 {
     assert(replica_is_complete(group)); /* during an install, the delete log has gaps */
     struct node *node = group->node;
-    raft_index purged_index = slot->purged.index;
+    raft_index purged_index = slot->purged.deletes_through;
     struct msg_slot_state state;
     struct msg_deletes_sum first = {0}; /* the oldest record above purged_index; count is 0 if there is none */
     enum err err = read_first_unpurged(node, group->slot, purged_index, &state, &first);
@@ -77,23 +77,23 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
         return err;
 
     struct purge_due *due = &slot->due;
-    due->is_read = true;
-    due->is_urgent = state.erase > slot->purged.erased; /* state.erase: the log index of the latest erasure */
+    due->has_read_deletes = true;
+    due->is_urgent = state.erase > slot->purged.erasures_through; /* state.erase: the log index of the latest erasure */
 
     /* The deadline counts from the oldest unpurged delete. Of the times passed to purge_due_add, `due` keeps the
      * earliest.
      *
      * Step 1 covers the deletes whose records a busy slot removes before the purge. While all records exist, only save
-     * a lower bound for their times in not_before_ms. Once some are gone, add that bound in their place. */
+     * a lower bound for their times in deletes_not_before_ms. Once some are gone, add that bound in their place. */
     bool has_all_records = state.floor <= purged_index;
     if (has_all_records && first.count > 0)
-        due->not_before_ms = MAX(first.oldest_ms, 1); /* 0 would mean that no time is saved */
+        due->deletes_not_before_ms = MAX(first.oldest_ms, 1); /* 0 would mean that no time is saved */
     else if (has_all_records)
-        due->not_before_ms = node_time_ms(node); /* all deletes are purged, and the next comes after now */
-    else if (due->not_before_ms != 0)
-        purge_due_add(node, due, due->not_before_ms);
+        due->deletes_not_before_ms = node_time_ms(node); /* all deletes are purged, and the next comes after now */
+    else if (due->deletes_not_before_ms != 0)
+        purge_due_add(node, due, due->deletes_not_before_ms);
     else
-        due->is_undated = true; /* no time is saved, as after a restart: the age is unknown */
+        due->has_unknown_age = true; /* no time is saved, as after a restart: the age is unknown */
 
     /* Step 2 adds the oldest record that still exists. Without one, the purged index may still have to advance: past
      * removed records, or past an erasure that found no message and so left no record. Add the current time then. */
@@ -119,11 +119,11 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
 
     /* The marker needs a pass if it is above the purged index. It can even be above the applied index, but a pass
      * purges only up to there. So ask for no pass while everything applied is purged already. */
-    if (MIN(marker.log_index, group->applied) > slot->purged.index) {
+    if (MIN(marker.log_index, group->applied) > slot->purged.deletes_through) {
         purge_due_add(group->node, &slot->due, marker.time_ms);
         /* Each marker overwrites the previous one. If this is the first read since the node started, an older
-         * unpurged marker may have gone unseen. So the bytes may be older than marker.time_ms (is_undated). */
-        slot->due.is_undated |= !slot->has_read_marker;
+         * unpurged marker may have gone unseen. So the bytes may be older than marker.time_ms (has_unknown_age). */
+        slot->due.has_unknown_age |= !slot->has_read_marker;
     }
 
     slot->has_read_marker = true;
@@ -146,20 +146,20 @@ static void prefetch_deletes_and_marker(struct node *node, slot_id slot, uint64_
         prefetch_marker(node, slot, purged);
 }
 
-/* Notes in slot->install that the slot's purge waits until an install has made the replica complete, so that
+/* Notes in slot->install_wait that the slot's purge waits until an install has made the replica complete, so that
  * purge_offer_overdue can report a long wait. Clears slot->due, which is read anew after the install. */
 static void note_blocked_by_install(struct group *group, struct purge_slot *slot)
 {
     /* The wait counts from the oldest unpurged delete, if there is one. Convert its cluster time to monotonic time,
      * because cluster time can stand still without a majority. */
-    uint64_t cluster_now_ms = node_time_ms(group->node), oldest_delete_ms = slot->due.since_ms;
+    uint64_t cluster_now_ms = node_time_ms(group->node), oldest_delete_ms = slot->due.oldest_unpurged_ms;
     uint64_t age_ms = 0;
     if (oldest_delete_ms != 0 && oldest_delete_ms < cluster_now_ms)
         age_ms = cluster_now_ms - oldest_delete_ms;
 
     /* A removed replica is incomplete too, but waits for nothing. */
     const char *blocked_by = replica_is_removed(group) ? NULL : "installing";
-    owed_set(&slot->install, group->node->now_ms - age_ms, blocked_by);
+    owed_set(&slot->install_wait, group->node->now_ms - age_ms, blocked_by);
     slot->due = (struct purge_due){0};
 }
 
@@ -171,20 +171,20 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
         note_blocked_by_install(group, slot);
         return OK;
     }
-    slot->install.blocked_by = NULL; /* the purge waits for no install */
+    slot->install_wait.blocked_by = NULL; /* the purge waits for no install */
 
-    /* Skip the reads if they can bring no news. The delete log is unchanged while is_read is set, because each new
+    /* Skip the reads if they can bring no news. The delete log is unchanged while has_read_deletes is set, because each new
      * delete clears the flag. The marker can change with any applied entry. But a new marker matters only if nothing
-     * older is waiting for a purge (since_ms is 0). */
-    bool may_have_new_marker = due->since_ms == 0 && due->marker_read_index != group->applied;
-    if (due->is_read && !may_have_new_marker)
+     * older is waiting for a purge (oldest_unpurged_ms is 0). */
+    bool may_have_new_marker = due->oldest_unpurged_ms == 0 && due->marker_read_index != group->applied;
+    if (due->has_read_deletes && !may_have_new_marker)
         return OK;
 
     /* If the rows are not in memory, they are prefetched, and a later call reads them. */
-    reads_function *prefetch = due->is_read ? prefetch_marker : prefetch_deletes_and_marker;
-    if (!reads_pass(&slot->due_gate, group, prefetch, /* its argument */ slot->purged.index))
+    reads_function *prefetch = due->has_read_deletes ? prefetch_marker : prefetch_deletes_and_marker;
+    if (!reads_are_ready(&slot->due_gate, group, prefetch, /* its argument */ slot->purged.deletes_through))
         return OK;
-    if (!due->is_read) {
+    if (!due->has_read_deletes) {
         enum err err = read_deletes(group, slot);
         if (err != OK)
             return err;
@@ -211,20 +211,20 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
         return due->is_urgent || (is_dropped && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS);
     }
 
-    if (due->since_ms == 0) /* nothing to purge */
+    if (due->oldest_unpurged_ms == 0) /* nothing to purge */
         return false;
     if (space_is_low(node))
         return true;
 
-    /* A pass is due if the oldest delete (since_ms, in cluster time) is older than due_age_ms. It is also due once this
+    /* A pass is due if the oldest delete (oldest_unpurged_ms, in cluster time) is older than due_age_ms. It is also due once this
      * process has known of the delete for that long, so that a wrong clock cannot delay the purge. */
     uint64_t due_age_ms = routine_age_ms(node);
-    uint64_t known_for_ms = node->now_ms - due->known_ms;
-    if (due->since_ms < node_ago_ms(node, due_age_ms) || known_for_ms >= due_age_ms)
+    uint64_t known_for_ms = node->now_ms - due->noticed_ms;
+    if (due->oldest_unpurged_ms < node_ago_ms(node, due_age_ms) || known_for_ms >= due_age_ms)
         return true;
 
     /* A delete of unknown age may be overdue already, so it waits only a little. */
-    return due->is_undated && known_for_ms >= NODE_PURGE_UNDATED_MS;
+    return due->has_unknown_age && known_for_ms >= NODE_PURGE_UNDATED_MS;
 }
 
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
@@ -234,23 +234,23 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
     uint64_t deadline_ms = node->options.erase_deadline_ms;
     const char *blocked_by = purge_blocked_by(group); /* the cause of the delay, for the operator; or NULL */
 
-    /* The normal case: the slot has unpurged deletes or a marker. since_ms is the cluster time of the oldest. */
-    if (slot->due.since_ms != 0) {
+    /* The normal case: the slot has unpurged deletes or a marker. oldest_unpurged_ms is the cluster time of the oldest. */
+    if (slot->due.oldest_unpurged_ms != 0) {
         /* A wrong cluster time must not hide the delay. So also count it on the monotonic clock, from when this process
-         * learned that a purge is needed (known_ms), and report the longer delay. */
-        uint64_t known_for_ms = node->now_ms - slot->due.known_ms;
+         * learned that a purge is needed (noticed_ms), and report the longer delay. */
+        uint64_t known_for_ms = node->now_ms - slot->due.noticed_ms;
         uint64_t cutoff_ms = node_ago_ms(node, deadline_ms); /* deletes before this cluster time are late */
-        int64_t delay_by_cluster_ms = (int64_t)(cutoff_ms - slot->due.since_ms);
+        int64_t delay_by_cluster_ms = (int64_t)(cutoff_ms - slot->due.oldest_unpurged_ms);
         int64_t delay_by_monotonic_ms = (int64_t)(known_for_ms - deadline_ms);
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, MAX(delay_by_cluster_ms, delay_by_monotonic_ms),
                       blocked_by);
     }
 
     /* A slot cannot be purged during an install. Count the deadline from the start of that wait. */
-    if (slot->install.blocked_by != NULL) {
-        int64_t waited_ms = (int64_t)node->now_ms - slot->install.since_ms;
+    if (slot->install_wait.blocked_by != NULL) {
+        int64_t waited_ms = (int64_t)node->now_ms - slot->install_wait.since_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, waited_ms - (int64_t)deadline_ms,
-                      slot->install.blocked_by);
+                      slot->install_wait.blocked_by);
     }
 
     /* The rows of a dropped replica become due NODE_PURGE_DROPPED_MS after the drop. Count the deadline from then. */

@@ -14,7 +14,7 @@
  *   erasure       a delete, an edit or a delete job whose client has asked for a purge at once
  *   part          what a pass does for one slot: it purges the deletes up to the log index `target`. `before` says
  *                 how far the slot was purged when the pass began
- *   purged index  before.index: all deletes up to this log index are purged. before.erased says the same for the
+ *   purged index  before.deletes_through: all deletes up to this log index are purged. before.erasures_through says the same for the
  *                 erasures
  *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
  *                 delete
@@ -58,8 +58,8 @@ static bool add_deletes(struct store *store, const struct purge_part *part, cons
                         struct store_purge *purge)
 {
     uint32_t limit = purge->ranges_count + max;
-    struct store_iter *iter =
-        store_iter_delete_log(store, /* snapshot */ NULL, part->slot, channel, part->before.index + 1, part->target);
+    struct store_iter *iter = store_iter_delete_log(store, /* snapshot */ NULL, part->slot, channel,
+                                                    part->before.deletes_through + 1, part->target);
     bool has_channel_name = true;
     while (has_channel_name && purge->ranges_count < limit && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
@@ -75,7 +75,8 @@ static bool add_deletes(struct store *store, const struct purge_part *part, cons
 
 /* Whether the slot has a purge marker of this kind above the log index `purged`, that is, bytes of that kind to
  * purge. Also true if the marker cannot be read. */
-static bool is_marked(struct store *store, const struct purge_part *part, enum store_slot_key kind, raft_index purged)
+static bool has_marker_above(struct store *store, const struct purge_part *part, enum store_slot_key kind,
+                             raft_index purged)
 {
     struct row_purge_marker marker;
     return store_get_purge_marker(store, part->slot, kind, &marker) != OK || marker.log_index > purged;
@@ -87,28 +88,29 @@ static bool has_all_records(struct msg *msg, const struct purge_part *part)
     struct msg_slot_state state;
     if (msg_get_slot_state(msg, part->slot, &state, NULL) != OK)
         return false;
-    return state.floor <= part->before.index;
+    return state.floor <= part->before.deletes_through;
 }
 
 /* Whether the files may have rows that no record and no job refers to: those of a dropped replica, or those that a
  * full install has removed. */
 static bool has_unrecorded_rows(struct store *store, const struct purge_part *part)
 {
-    return part->before.state == PURGED_DROPPED || is_marked(store, part, STORE_SLOT_REPLACED, part->before.index);
+    return part->before.state == PURGED_DROPPED ||
+           has_marker_above(store, part, STORE_SLOT_REPLACED, part->before.deletes_through);
 }
 
 /* Adds the old versions of rows that contain names, which can be personal data. Nothing records whose names these are,
  * so even a pass for erasures takes them all. Returns false if a row cannot be read. */
-static bool add_names(struct store *store, const struct purge_part *part, struct store_purge *purge)
+static bool add_rows_with_names(struct store *store, const struct purge_part *part, struct store_purge *purge)
 {
-    raft_index erased = part->before.erased;
+    raft_index erased = part->before.erasures_through;
 
     /* Removed rows that say where a user has written, or that a user is blocked. */
-    if (is_marked(store, part, STORE_SLOT_NAMES_REMOVED, erased))
+    if (has_marker_above(store, part, STORE_SLOT_NAMES_REMOVED, erased))
         store_purge_add_names(purge, part->slot);
 
     /* Former retention rules and legal holds, which are in the column family STORE_SLOTS. */
-    if (is_marked(store, part, STORE_SLOT_VALUES_REPLACED, erased))
+    if (has_marker_above(store, part, STORE_SLOT_VALUES_REPLACED, erased))
         store_purge_add_family(purge, part->slot, STORE_SLOTS);
 
     /* The rows that delete jobs had before they ended. */
@@ -123,11 +125,11 @@ static bool add_names(struct store *store, const struct purge_part *part, struct
 static bool has_other_deletes(struct store *store, struct msg *msg, const struct purge_part *part,
                               const struct erased_channels *channels)
 {
-    if (!has_all_records(msg, part) || is_marked(store, part, STORE_SLOT_EXPIRED, part->before.index))
+    if (!has_all_records(msg, part) || has_marker_above(store, part, STORE_SLOT_EXPIRED, part->before.deletes_through))
         return true;
 
-    struct store_iter *iter =
-        store_iter_delete_log(store, NULL, part->slot, /* channel */ NULL, part->before.index + 1, part->target);
+    struct store_iter *iter = store_iter_delete_log(store, NULL, part->slot, /* channel */ NULL,
+                                                    part->before.deletes_through + 1, part->target);
     bool has_other = false;
     while (!has_other && store_iter_next(iter))
         has_other = !erased_channels_has(channels, store_iter_delete_record(iter)->channel);
@@ -175,7 +177,7 @@ static bool add_erasures(struct store *store, struct msg *msg, const struct purg
 static bool add_all_deletes(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                             struct store_purge *purge)
 {
-    if (is_marked(store, part, STORE_SLOT_EXPIRED, part->before.index))
+    if (has_marker_above(store, part, STORE_SLOT_EXPIRED, part->before.deletes_through))
         store_purge_add_family(purge, part->slot, STORE_DEDUP);
     return add_deletes(store, part, /* channel */ NULL, max, purge) && has_all_records(msg, part);
 }
@@ -183,18 +185,18 @@ static bool add_all_deletes(struct store *store, struct msg *msg, const struct p
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
                     struct store_purge *purge)
 {
-    /* Every pass purges the old rows that contain names, such as those of users. is_enough stays true while the
+    /* Every pass purges the old rows that contain names, such as those of users. covers_everything stays true while the
      * ranges are certain to cover all that must be purged. */
-    bool is_enough = add_names(store, part, purge);
+    bool covers_everything = add_rows_with_names(store, part, purge);
 
     /* Prefer the channels of the erasures, and else take the pending deletes of all channels. */
     if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, purge))
         part->scope = PURGE_ALL;
     if (part->scope == PURGE_ALL)
-        is_enough &= add_all_deletes(store, msg, part, max, purge);
+        covers_everything &= add_all_deletes(store, msg, part, max, purge);
 
     /* As the last resort, take all rows of the slot. */
-    if (!is_enough || has_unrecorded_rows(store, part)) {
+    if (!covers_everything || has_unrecorded_rows(store, part)) {
         part->scope = PURGE_ALL;
         store_purge_add_slot(purge, part->slot);
     }

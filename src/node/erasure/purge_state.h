@@ -30,21 +30,21 @@ enum purged_index_state {
 /* How far the slot is purged (purged_index.c). Both indexes are 0 in the state DROPPED. */
 struct purged_index {
     enum purged_index_state state;
-    raft_index index;    /* the *purged index*: all deletes up to this log index are purged */
-    raft_index erased;   /* the *erased index*: the erasures up to this one are. It is at least `index` */
-    uint64_t dropped_ms; /* DROPPED: the monotonic time since which this process knows the state */
+    raft_index deletes_through;  /* the *purged index*: all deletes up to this log index are purged */
+    raft_index erasures_through; /* the *erased index*: the erasures up to this one are. It is at least `index` */
+    uint64_t dropped_ms;         /* DROPPED: the monotonic time since which this process knows the state */
 };
 
 /* What a slot has to purge (purge_due.c). All zeros: nothing is known yet. The flags are independent of each other. */
 struct purge_due {
-    uint64_t since_ms; /* cluster time of the oldest delete or marker that is not purged; 0: there is none */
-    uint64_t known_ms; /* monotonic time at which this process first set since_ms */
+    uint64_t oldest_unpurged_ms; /* cluster time of the oldest delete or marker that is not purged; 0: there is none */
+    uint64_t noticed_ms;         /* monotonic time at which this process first set oldest_unpurged_ms */
     /* A cluster time before which this node has applied none of the deletes that are not purged; 0: unknown. It dates
      * the deletes whose records are gone. */
-    uint64_t not_before_ms;
+    uint64_t deletes_not_before_ms;
     bool is_urgent;               /* an erasure is not purged */
-    bool is_undated;              /* the oldest delete or marker may be much older than since_ms */
-    bool is_read;                 /* the delete log was read, and no delete was applied since */
+    bool has_unknown_age;         /* the oldest delete or marker may be much older than oldest_unpurged_ms */
+    bool has_read_deletes;        /* the delete log was read, and no delete was applied since */
     raft_index marker_read_index; /* the applied index when the purge marker was last read */
 };
 
@@ -78,8 +78,8 @@ struct purge_slot {
     struct purged_index purged;
 
     struct purge_due due;
-    bool has_read_marker; /* the purge marker was read at least once since the process started */
-    struct owed install;  /* set while an install postpones the purge */
+    bool has_read_marker;     /* the purge marker was read at least once since the process started */
+    struct owed install_wait; /* set while an install postpones the purge */
     struct purge_counts counts;
     /* The prefetches (disk/reads.h) of the rows that purge_due.c and purge_counts.c read. */
     struct reads_gate due_gate, counts_gate;
@@ -123,7 +123,7 @@ const struct purged_index *purged_index_load(struct group *group);
  * into the next write of the disk thread. */
 void purged_index_save(struct group *group, const struct purge_part *part, uint64_t time_ms);
 /* Raises the slot's purged and erased index in memory. Call it when the write of purged_index_save is durable. */
-void purged_index_saved(struct purged_index *purged, const struct purge_part *part);
+void purged_index_advance(struct purged_index *purged, const struct purge_part *part);
 /* Adds a purge marker of this kind, with the log index `index` and the current time, to the next write of the disk
  * thread; see store_put_purge_marker. */
 void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index);
@@ -142,11 +142,11 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- purge_counts.c --------------------------------------------------------------------------- */
-/* Counts some of the deletes that were applied before the counting began. Reads at most *max records, and subtracts
- * their number from *max. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
-MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *max);
+/* Counts some of the deletes that were applied before the counting began. Reads at most *records_left records, and subtracts
+ * their number from *records_left. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
+MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *records_left);
 /* Subtracts the deletes that the part has purged from the counts. The part must have purged all kinds of deletes
  * (PURGE_ALL), not only erasures. */
-void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part);
+void purge_counts_subtract(struct purge_counts *counts, const struct purge_part *part);
 
 #endif

@@ -50,18 +50,18 @@ const struct purged_index *purged_index_load(struct group *group)
     if (err == OK)
         err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_ERASED, &erased_row);
 
-    /* purge_dropped stores DROPPED_ROW in place of the purged index. In the normal case, take both indexes from their
+    /* purge_on_replica_dropped stores DROPPED_ROW in place of the purged index. In the normal case, take both indexes from their
      * rows. The erased index is at least the purged index, because purging all deletes includes the erasures. */
     if (purged_row.log_index == DROPPED_ROW.log_index && purged_row.time_ms == DROPPED_ROW.time_ms)
         *purged = dropped_state(group->node);
     else
         *purged = (struct purged_index){.state = PURGED_CURRENT,
-                                        .index = purged_row.log_index,
-                                        .erased = MAX(purged_row.log_index, erased_row.log_index)};
+                                        .deletes_through = purged_row.log_index,
+                                        .erasures_through = MAX(purged_row.log_index, erased_row.log_index)};
 
     /* No other node has a copy of a damaged index. So assume that nothing is purged, as for a dropped replica. */
     if (err == ERR_CORRUPT) {
-        purge_dropped(group);
+        purge_on_replica_dropped(group);
         damage_found(group->node, group->slot);
     } else if (err != OK) {
         node_fail(group->node, err, "cannot read which deletes are purged");
@@ -75,40 +75,41 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
     struct store_batch *batch = disk_batch(group->node);
     const struct row_purge_marker row = {part->target, time_ms}; /* an index has the same row format as a marker */
     assert(purged->state != PURGED_UNREAD);
-    assert_in_tests(part->target >= purged->index);
+    assert_in_tests(part->target >= purged->deletes_through);
 
     /* A pass for the erasures stores the erased index. A pass for all deletes stores only the purged index, which
      * counts for the erasures too. An index that has not risen keeps its row, and so its earlier time. */
     if (part->scope == PURGE_ERASURES) {
         assert(purged->state == PURGED_CURRENT); /* a dropped replica is always purged as a whole */
-        if (part->target > purged->erased)
+        if (part->target > purged->erasures_through)
             store_put_purged(batch, group->slot, STORE_SLOT_ERASED, row);
     } else if (part->target == 0) {
         /* The target 0 means that the pass has purged only the rows of a dropped replica, so there is no index to
          * store. The row of the purged index still says "dropped". Remove it, or a restart would repeat the purge. */
         store_put_slot_value(batch, group->slot, STORE_SLOT_PURGED, BYTES_NONE);
-    } else if (part->target > purged->index) {
+    } else if (part->target > purged->deletes_through) {
         store_put_purged(batch, group->slot, STORE_SLOT_PURGED, row);
     }
 }
 
-void purged_index_saved(struct purged_index *purged, const struct purge_part *part)
+void purged_index_advance(struct purged_index *purged, const struct purge_part *part)
 {
     /* The pass has relied on everything up to part->before being purged, so the indexes must not have gone back since.
-     * Only purge_dropped lowers them, and it takes the slot out of the pass. */
+     * Only purge_on_replica_dropped lowers them, and it takes the slot out of the pass. */
     assert(purged->state == part->before.state);
-    assert(purged->index == part->before.index);
-    assert(purged->erased >= part->before.erased);
+    assert(purged->deletes_through == part->before.deletes_through);
+    assert(purged->erasures_through >= part->before.erasures_through);
 
     purged->state = PURGED_CURRENT;
-    purged->erased = MAX(purged->erased, part->target); /* urgent passes can overtake a routine one */
+    purged->erasures_through =
+        MAX(purged->erasures_through, part->target); /* urgent passes can overtake a routine one */
     if (part->scope == PURGE_ALL)
-        purged->index = part->target;
+        purged->deletes_through = part->target;
 }
 
 /* ---- events that leave bytes in the files without a delete ------------------------------------ */
 
-void purge_dropped(struct group *group)
+void purge_on_replica_dropped(struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
     struct store_batch *batch = disk_batch(group->node);
@@ -132,7 +133,7 @@ void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index 
                            (struct row_purge_marker){index, node_time_ms(group->node)});
 }
 
-void purge_discarded(struct group *group, raft_index from)
+void purge_on_entries_discarded(struct group *group, raft_index from)
 {
     /* The slot may already be purged up to the applied index, so a marker at or below it might count as purged. */
     assert_in_tests(from > group->applied);
@@ -144,7 +145,7 @@ void purge_discarded(struct group *group, raft_index from)
 static raft_index highest_purged_index(struct group *group)
 {
     const struct purge_slot *slot = purge_slot_of(group);
-    raft_index ret = purged_index_load(group)->erased;
+    raft_index ret = purged_index_load(group)->erasures_through;
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++)
         if (slot->parts[kind] != NULL)
             ret = MAX(ret, slot->parts[kind]->target);
@@ -175,12 +176,12 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
 
     /* While it runs, an install saves the key of the row that it has reached. A key can contain a name, so the saved
      * keys must always be purged: their marker goes above the purged index. A purged index beyond `index` does not
-     * count, because purge_replaced is about to reset it. */
+     * count, because purge_on_install is about to reset it. */
     raft_index purged_index = MIN(highest_purged_index(group), index);
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marker_index, purged_index + 1));
 }
 
-void purge_replaced(struct group *group, raft_index index, bool is_full)
+void purge_on_install(struct group *group, raft_index index, bool is_full)
 {
     struct purge_slot *slot = purge_slot_of(group);
     put_install_markers(group, index, is_full);
@@ -188,7 +189,7 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
     /* A replica that has lost its log can receive older rows than it had, with messages that were already purged here.
      * Everything must then be purged anew. */
     if (highest_purged_index(group) > index)
-        purge_dropped(group);
+        purge_on_replica_dropped(group);
 
     /* A pass cannot purge a slot whose rows are being replaced, and its other slots should not wait for the install. So
      * take the slot out of the running passes, unless they are done and only saving their result. */
@@ -199,19 +200,19 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
 
     /* The install can bring deletes of any number and age, so forget what was known about the unpurged ones. */
     slot->counts = (struct purge_counts){0};
-    slot->due.not_before_ms = 0; /* their earliest possible time is unknown */
-    purge_request_reread(group); /* makes the purge read the slot's deletes again */
+    slot->due.deletes_not_before_ms = 0; /* their earliest possible time is unknown */
+    purge_request_reread(group);         /* makes the purge read the slot's deletes again */
 }
 
 /* ---- queries ---------------------------------------------------------------------------------- */
 
-raft_index purge_get(struct group *group, enum purge_scope scope)
+raft_index purge_done_through(struct group *group, enum purge_scope scope)
 {
     const struct purged_index *purged = purged_index_load(group);
     if (purged->state == PURGED_DROPPED)
-        assert(purged->erased == 0);
-    assert(purged->index <= purged->erased);
-    return scope == PURGE_ERASURES ? purged->erased : purged->index;
+        assert(purged->erasures_through == 0);
+    assert(purged->deletes_through <= purged->erasures_through);
+    return scope == PURGE_ERASURES ? purged->erasures_through : purged->deletes_through;
 }
 
 const char *purge_find_leftover(struct group *group)

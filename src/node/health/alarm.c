@@ -40,7 +40,7 @@ struct alarms {
     struct mutex lock;
     struct node_alarm list[NODE_ALARM_KINDS]; /* under lock; count 0: not raised */
     bool is_saved[NODE_ALARM_KINDS];          /* under lock: the alarm is raised, and survives a restart */
-    bool has_changed;                         /* under lock: the alarms must be saved again */
+    bool needs_saving;                        /* under lock: the alarms must be saved again */
 };
 
 void alarm_new(struct node *node)
@@ -90,7 +90,7 @@ static void raise_event_or_condition(struct node *node, enum node_alarm_kind kin
     if (is_event && kinds[kind].is_kept)
         node->alarms->is_saved[kind] = true;
     if (node->alarms->is_saved[kind])
-        node->alarms->has_changed = true;
+        node->alarms->needs_saving = true;
 
     mutex_unlock(&node->alarms->lock);
 }
@@ -151,7 +151,7 @@ void node_set_stale_credentials(struct node *node, const char *detail)
 /* Adds to the alarm `diverged` the slots whose replicas differ now: this node's replica has wrong rows
  * (is_diverged), or this node leads and no majority of the replicas agrees (is_undecided). The alarm is active if
  * there are any. */
-static void find_diverged(const struct node *node, struct node_alarm *alarm)
+static void add_diverged_slots(const struct node *node, struct node_alarm *alarm)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
@@ -184,7 +184,7 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
         if (kinds[kind].is_kept)
             alarm.active = false;
         if (kind == NODE_ALARM_DIVERGED)
-            find_diverged(node, &alarm);
+            add_diverged_slots(node, &alarm);
         if (kind == NODE_ALARM_CLUSTER_REPLACED)
             alarm.active = atomic_load(&node->meets_rival);
         if (kind == NODE_ALARM_CORRUPT && atomic_load(&node->has_damaged_table)) {
@@ -219,7 +219,7 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
     mutex_lock(&node->alarms->lock);
     alarm_reset(&node->alarms->list[kind]);
     node->alarms->is_saved[kind] = false;
-    node->alarms->has_changed = true;
+    node->alarms->needs_saving = true;
     mutex_unlock(&node->alarms->lock);
 
     log_info("node", "alarm cleared", "alarm=%s", kinds[kind].slug);
@@ -235,8 +235,8 @@ void alarm_save(struct node *node)
     /* Format the text under the lock, but write it without: any thread may raise an alarm, and must not wait for the
      * disk. */
     mutex_lock(&node->alarms->lock);
-    bool has_changed = node->alarms->has_changed;
-    node->alarms->has_changed = false;
+    bool needs_saving = node->alarms->needs_saving;
+    node->alarms->needs_saving = false;
     buf_append_string(&text, ALARM_FIRST_LINE);
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         const struct node_alarm *alarm = &node->alarms->list[kind];
@@ -248,7 +248,7 @@ void alarm_save(struct node *node)
     mutex_unlock(&node->alarms->lock);
 
     struct why why = {0};
-    if (has_changed && node->world.save_alarms(node->world.arg, buf_bytes(&text), &why) != OK)
+    if (needs_saving && node->world.save_alarms(node->world.arg, buf_bytes(&text), &why) != OK)
         log_warn("node", "cannot save the alarms, a restart will forget them", "detail=%s", LOG_QUOTED(why.text));
     buf_done(&text);
 }

@@ -432,7 +432,7 @@ static bool should_reread_table(const struct node *node)
 
 /* Reads the stored table and discards it. That brings it into the store's cache, so that table_refresh can then read it
  * without blocking the event loop on the disk. Errors are ignored, because table_refresh gets them too. Thread: the
- * loop or a read thread (see reads_pass) */
+ * loop or a read thread (see reads_are_ready) */
 static void prefetch_table(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;
@@ -468,11 +468,11 @@ void table_tick(struct node *node)
     if (!should_reread_table(node))
         return;
 
-    /* Reading from the disk would block the event loop. So reads_pass has prefetch_table load the table in the
+    /* Reading from the disk would block the event loop. So reads_are_ready has prefetch_table load the table in the
      * background, and returns false until that is done; a later tick then tries again. Only the first read after
      * startup does not wait for that. */
     bool is_first_read = !membership->has_read_table;
-    if (is_first_read || reads_pass(&membership->table_gate, &node->groups[0], prefetch_table, /* arg */ 0))
+    if (is_first_read || reads_are_ready(&membership->table_gate, &node->groups[0], prefetch_table, /* arg */ 0))
         table_refresh(node);
 }
 

@@ -350,7 +350,7 @@ static void remove_replica(struct group *group)
     store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
 
     /* Deleted data stays in RocksDB's files until they are rewritten (purged), so schedule that. */
-    purge_dropped(group);
+    purge_on_replica_dropped(group);
 
     /* Delete the slot's data and store the install marker. An install begins with the same two steps, so the
      * receiver of installs does the work. */

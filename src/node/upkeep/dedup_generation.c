@@ -50,9 +50,9 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
     if (node->now_ms - upkeep->generation_checked_ms < interval_ms)
         return;
 
-    /* If the slot's state is not in memory, reads_pass has another thread read it, and returns false. A later call
+    /* If the slot's state is not in memory, reads_are_ready has another thread read it, and returns false. A later call
      * then tries again. The gate keeps track of that read between the calls. */
-    if (!reads_pass(&upkeep->generation_gate, group, prefetch_state, /* arg */ 0))
+    if (!reads_are_ready(&upkeep->generation_gate, group, prefetch_state, /* arg */ 0))
         return;
     upkeep->generation_checked_ms = node->now_ms;
 

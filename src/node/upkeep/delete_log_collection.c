@@ -37,7 +37,7 @@
  *   install      the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
  *                sends all rows, and a *delta* only the changed ones
  *   prefetch     reads rows on another thread, so that the node's event loop (the *loop*) need not wait for the
- *                disk. reads_pass starts one if it is needed, and then returns false */
+ *                disk. reads_are_ready starts one if it is needed, and then returns false */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -159,7 +159,7 @@ static bool prepare_front(struct group *group)
         return true;
 
     /* Wait while the search runs, or while another thread loads the slot's state, which is read below. */
-    if (front->is_searching || !reads_pass(&upkeep->collection_gate, group, prefetch_state, /* unused */ 0))
+    if (front->is_searching || !reads_are_ready(&upkeep->collection_gate, group, prefetch_state, /* unused */ 0))
         return false;
 
     struct msg_slot_state state;
@@ -541,7 +541,7 @@ void delete_log_each_second(struct group *group)
      * load the rows that make_plan reads. While either is running, return and try again in the next second. */
     if (!prepare_front(group))
         return;
-    if (!reads_pass(&upkeep->collection_gate, group, prefetch_plan, known_front(group)))
+    if (!reads_are_ready(&upkeep->collection_gate, group, prefetch_plan, known_front(group)))
         return;
 
     upkeep->collected_ms = node->now_ms;

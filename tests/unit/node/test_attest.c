@@ -438,9 +438,9 @@ START_TEST(a_first_copy_that_begins_again_leaves_no_erased_user)
     test_start(rig.world, receiver);
     ck_assert(knows_u1(&rig, receiver));
     struct group *group = &world_node(rig.world, receiver)->groups[0];
-    for (int i = 0; i < 600 && purge_get(group, PURGE_ERASURES) < ended; i++)
+    for (int i = 0; i < 600 && purge_done_through(group, PURGE_ERASURES) < ended; i++)
         world_run(rig.world, 1000);
-    ck_assert_uint_ge(purge_get(group, PURGE_ERASURES), ended);
+    ck_assert_uint_ge(purge_done_through(group, PURGE_ERASURES), ended);
     ck_assert(!knows_u1(&rig, receiver));
     ck_assert_uint_eq(test_state(rig.world, receiver).floor, 0); /* a floor would make it purge the whole slot */
     ck_assert_uint_eq(memdisk_count_old_names(rig.world->machines[receiver].disk, 0), 0);
