@@ -386,10 +386,10 @@ void disk_park(struct group *group, struct disk_apply *from)
     drop_runs(group); /* removes the originals from the next job */
     assert(parked->entries[0].index == group->applied + 1);
 
-    /* Count how often the first entry was parked for missing rows. If the cache keeps evicting them, that could go on
-     * for ever. So after NODE_PARKINGS_MAX times, the disk thread reads the rows itself.
+    /* Count how often the first entry was parked for missing rows. The cache may evict the rows again before each
+     * retry, so after NODE_PARKINGS_MAX times the disk thread reads them itself instead of parking the entry.
      *
-     * An entry is also parked if the job had no time left to load it from the log. That does not count. */
+     * An entry that is not loaded was parked for another reason: the job had no time left to read it from the log. */
     bool lacked_rows = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
     parked->entries[0].parkings += lacked_rows;
     STAT_ADD(group->node, apply_pauses_total, 1);
@@ -405,8 +405,7 @@ bool disk_uses_state_machine(const struct node *node)
 {
     const struct node_disk_job *job = node->disk->in_flight;
 
-    /* The parts INSTALL and APPLY use the state machine, and so may the tasks of WRITE. job->part_to_report is the first
-     * part whose end the loop has not seen yet. */
+    /* The parts INSTALL and APPLY use the state machine, and so may the tasks of WRITE. */
     return job != NULL && (job->part_to_report <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
 }
 
@@ -492,8 +491,8 @@ void disk_hand_over(struct node *node)
     job->has_write = disk_write_is_due(node);
     job->has_upkeep = disk->upkeep_due;
 
-    /* job->installed lists the installs that this job completes. They must become durable, which takes the sync of the
-     * part WRITE. */
+    /* job->installed lists the installs that this job completes. Their rows need the sync of the part WRITE, which the
+     * caller of disk_add_installed must have requested. */
     assert(job->has_write || job->installed_count == 0);
 
     /* Without the part WRITE, the job may still have collected writes that are not urgent. Pass them and their tasks on
@@ -507,8 +506,7 @@ void disk_hand_over(struct node *node)
 
     disk->upkeep_due = false;
 
-    /* job->part_to_run is the part that the disk thread runs next, and job->part_to_report the part whose result the event loop
-     * handles next. Both begin at the first part that the job has. */
+    /* Begin with the first part that the job has. */
     job->part_to_run = job->part_to_report = disk_part_from(job, NODE_DISK_INSTALL);
 
     disk->filling = next_job;
@@ -604,7 +602,8 @@ static void begin_race(struct node *node)
     }
 }
 
-/* Counts a lost race. After NODE_RACES_LOST_MAX in close succession, this node becomes the last choice as leader. */
+/* Counts a lost race. After NODE_RACES_LOST_MAX in close succession, raises the alarm slow_disk and makes this node the
+ * last choice as leader. disk_watch then reports that to the Raft cores. */
 static void lose_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -618,8 +617,8 @@ static void lose_race(struct node *node)
     if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
 
-    /* is_outrun makes the node avoid leading. has_late_read_alarm and last_late_read_ms start the timer that ends this state:
-     * watch_late_reads clears both flags and the alarm after NODE_READ_CALM_MS without slow reads. */
+    /* Avoid leading from now on. watch_late_reads clears both flags and ends the alarm when NODE_READ_CALM_MS have
+     * passed since last_late_read_ms. */
     disk->is_outrun = disk->has_late_read_alarm = true;
     disk->last_late_read_ms = node->now_ms;
     log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
@@ -663,7 +662,8 @@ static void watch_race(struct node *node)
     else if (race->has_quick_peer)
         lose_race(node);
     else if (group->role == RAFT_LEADER)
-        /* The followers were slow too, so the cause may be load. Pause the races, or some would be lost by chance. */
+        /* The followers were slow too, so the whole cluster may be overloaded. Chance would then decide who wins a
+         * race, so run none for a while. */
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 

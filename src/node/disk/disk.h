@@ -113,8 +113,8 @@ struct node_disk_job {
     uint32_t installed_count, installed_capacity;
     /* Which parts the job has. Constant while the disk thread has the job */
     bool has_install, has_apply, has_write, has_upkeep;
-    enum node_disk_part part_to_run;    /* the next part to run. Thread: disk */
-    enum node_disk_part part_to_report; /* the next part to report */
+    enum node_disk_part part_to_run;    /* NODE_DISK_PARTS: none is left. Thread: disk */
+    enum node_disk_part part_to_report; /* the first part whose result the loop has not handled */
     bool has_failed;                    /* a part failed; the parts after it are skipped. Thread: disk */
     /* results of each part */
     enum err err[NODE_DISK_PARTS];
@@ -133,7 +133,7 @@ struct disk {
     bool is_hanging;          /* a write or a read is overdue now */
     bool is_slow;             /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
     bool upkeep_due;          /* the next job must have the part UPKEEP */
-    bool has_late_read_alarm; /* work has recently waited long for the read threads */
+    bool has_late_read_alarm; /* slow_disk is raised because reads were late, or races were lost */
     bool is_outrun;           /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
     struct race { /* a *race* compares how fast this node and its followers apply a parked entry (watch_race) */
         slot_id slot;
@@ -206,7 +206,9 @@ void disk_write_clear(struct disk_write *write);
 void disk_installed_clear(struct node_disk_job *job);
 
 /* ---- detecting a slow disk ------------------------------------------------------------------- */
-void disk_watch(struct node *node); /* call it at each tick; raises and ends the alarm slow_disk */
+/* Checks how long writes and reads are taking. Raises or ends the alarm slow_disk, and tells the Raft cores if that
+ * changes whether this node may lead. Stops the node if a disk job is stuck. Call it at each tick. */
+void disk_watch(struct node *node);
 /* Reports that the loop was paused for ms, so that this time is not blamed on the running disk job. */
 void disk_discount_pause(struct node *node, uint64_t ms);
 bool disk_is_slow(const struct node *node); /* whether a write or read has hung within NODE_DISK_CALM_MS */

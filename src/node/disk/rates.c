@@ -33,9 +33,9 @@ uint64_t rate_for_check(uint64_t store_bytes, uint64_t interval_ms)
 
 uint64_t rate_for_copy(uint64_t store_bytes, uint32_t slots)
 {
-    /* The whole store should be copied within a day, or sooner if it has few slots: the copy of one slot is abandoned
-     * after NODE_CATCHUP_PIN_MS, and shares the rate with up to NODE_CATCHUP_OUT_MAX copies in all. So each slot may
-     * take only that fraction of the time at the full rate. */
+    /* The whole store should be copied within a day. A store with few slots must be copied faster, because the copy of
+     * one slot is abandoned after NODE_CATCHUP_PIN_MS, and up to NODE_CATCHUP_OUT_MAX copies share the rate. For
+     * example, with a limit of 1 hour and 2 copies at a time, 16 slots must take at most 8 hours. */
     uint64_t all_slots_ms = (uint64_t)NODE_CATCHUP_PIN_MS * MAX(slots, 1) / NODE_CATCHUP_OUT_MAX;
     return rate_for(store_bytes, MIN(all_slots_ms, DAY_MS), COPY_MIN_BYTES_PER_S);
 }

@@ -85,7 +85,8 @@ static void prefetch_free(struct prefetch *prefetch)
     free(prefetch);
 }
 
-/* Ends a prefetch that has no read job left. Frees it, unless a caller still holds it. */
+/* Ends a prefetch that has no read job left. If parked entries have waited for it, moves them to the next disk job.
+ * Frees the prefetch, unless a caller still holds it; prefetch_release frees it then. */
 static void prefetch_end(struct prefetch *prefetch)
 {
     assert(list_is_empty(&prefetch->jobs));
@@ -129,8 +130,9 @@ void prefetch_release(struct prefetch *prefetch)
         return;
     }
 
-    /* Cancel the queued read jobs, or the commands of abandoned prefetches could fill the memory while the disk is
-     * slow. A running job cannot be cancelled. If one remains, the prefetch ends and is freed after that job. */
+    /* Cancel the queued read jobs. Otherwise abandoned prefetches, each with its command, could pile up in memory while
+     * the disk is slow. A running job cannot be cancelled: if one remains, the prefetch ends and is freed later, when
+     * that job is done. */
     LIST_EACH (item, &prefetch->jobs) {
         struct read_job *read = CONTAINER_OF(item, struct read_job, link);
         if (background_cancel(&read->job))
@@ -239,8 +241,10 @@ static void start_read_jobs(struct prefetch *prefetch)
 
 /* ---- step 1: lookups on the loop ------------------------------------------------------------- */
 
-/* Makes the command's lookups without blocking.
- * Errors: ERR_WOULD_WAIT (*missing says what must be read), and those of reads_check */
+/* Makes the command's lookups without blocking. Returns OK if nothing needs to be read: all rows are in memory, or the
+ * node or its replica is not applying entries.
+ *
+ * Errors: ERR_WOULD_WAIT (*missing says what must be read), ERR_CORRUPT, ERR_DISK_FAILED */
 static enum err try_lookups(struct group *group, const struct blob *command, struct msg_missing *missing,
                             struct why *why)
 {
@@ -263,7 +267,7 @@ static void run_lookup_step(struct prefetch *prefetch)
     struct why why = {0};
 
     /* The rows are needed if a caller waits for the result, or if the command is a log entry that is still to be
-     * applied. (Other commands have the index 0.) If they are not needed, end the prefetch without lookups. */
+     * applied. (NOT_IN_LOG is 0, and so never above `applied`.) Otherwise end the prefetch without lookups. */
     bool is_needed = prefetch->is_held || prefetch->index > prefetch->group->applied;
     enum err err = is_needed ? try_lookups(prefetch->group, prefetch->command, &prefetch->missing, &why) : OK;
     if (err == ERR_WOULD_WAIT) {
@@ -306,7 +310,8 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
     prefetch->is_held = true;
     prefetch->missing = missing;
 
-    /* Either step 1 has yet to run and must wait in `awaiting_lookup`, or it has run and step 2 must read the missing rows. */
+    /* Either step 1 has yet to run and must wait in `awaiting_lookup`, or it has run and step 2 must read the missing
+     * rows. */
     if (is_postponed)
         list_append(&group->node->reads->awaiting_lookup, &prefetch->awaiting_link);
     else
@@ -380,6 +385,7 @@ static struct prefetch *find_or_start_prefetch(struct group *group, const struct
     struct blob *command = entry->kind == RAFT_ENTRY_DATA ? entry->payload : NULL;
     LIST_EACH (item, &group->node->reads->by_slot[group->slot]) {
         struct prefetch *prefetch = CONTAINER_OF(item, struct prefetch, link);
+        /* The index alone is not enough: a new leader may have replaced the entry since the prefetch began. */
         if (prefetch->index == entry->index && prefetch->command == command)
             return prefetch;
     }

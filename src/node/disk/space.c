@@ -72,7 +72,8 @@ struct space {
     /* Thread: disk, after space_new */
     enum ballast_state ballast;
     bool uses_reserve; /* the last measurement was not RESERVE_UNUSED */
-    /* Set when the reserve comes into use. written_before_reserve: written_bytes at that time. reserve_bytes: its size. */
+    /* Set when the reserve comes into use. written_before_reserve: written_bytes at that time. reserve_bytes: its
+     * size. */
     uint64_t written_before_reserve, reserve_bytes;
 
     /* The last measurement. The loop writes these fields, and any thread may read the atomic ones. */
@@ -164,9 +165,9 @@ static bool voter_refuses_deletes(const struct node *node, const struct raft_sta
     if (peer->disk_free_mb == 0)
         return true;
 
-    /* A full follower refuses an append, and then all entries behind it too, because a log can have no gap. So it
-     * refuses deletes without ever using up its reserve. The leader sees only that it lacks committed entries.
-     * status->commit is up to date once read_ready is set. */
+    /* A follower with a full disk refuses an append. It must then also refuse the deletes after that append, because a
+     * log can have no gap. It writes nothing, and so never reports 0 MiB. Recognize such a follower by its log, which
+     * ends (peer->match) before the commit index. A new leader knows the commit index only once read_ready is set. */
     bool is_full = peer->disk_free_mb <= hard_limit_mb(node);
     bool lacks_committed = status->read_ready && peer->match < status->commit;
     return is_full && lacks_committed;
@@ -207,10 +208,10 @@ static bool refuses_job_or_consumer(struct node *node, struct bytes encoded)
     struct command command;
     if (command_decode(encoded, &node->scratch, &command, NULL) != OK)
         return false; /* lack of space is not what is wrong with it */
-    /* A job that has begun may always end. */
+    /* Only new jobs are refused. One that has begun may always end. */
     if (command.kind == COMMAND_DELETE_JOB)
         return command.delete_job.step == DELETE_JOB_BEGIN && refuses(node, WORK_REQUESTS);
-    /* A new consumer stays on the disk, like a message. */
+    /* A new consumer takes up space permanently, so it is refused whenever appends are. */
     if (command.consumer.action == CONSUMER_CREATE)
         return true;
     /* A client can confirm its progress without end, and each confirmation is a log entry. */
@@ -375,6 +376,7 @@ static void release_ballast(struct node *node)
                   LOG_QUOTED(why.text));
 }
 
+/* Creates the ballast file. Gives up until the next restart if that fails for any reason but a full disk. */
 static void create_ballast(struct node *node)
 {
     struct why why;
@@ -502,8 +504,8 @@ static node_id choose_leader(const struct group *group)
     const struct node *node = group->node;
     bool refuses_deletes = refuses(node, WORK_DELETES) && node->space->level >= SPACE_FULL;
     if (refuses_deletes) {
-        /* This node refuses even deletes. Another leader could at least serve those if it has more than the hard limit
-         * (plus a margin of 1 MiB). But a majority must have that much too, or they could not commit. */
+        /* Another leader could at least serve deletes if its free space is above the hard limit (plus a margin of 1
+         * MiB). But the deletes commit only if a majority of the voters has that much space. */
         uint64_t threshold_mb = hard_limit_mb(node) + 1;
         return others_can_commit(group, threshold_mb) ? find_successor(group, threshold_mb) : 0;
     }
@@ -534,8 +536,8 @@ static void transfer_leaderships(struct node *node)
         log_warn("node", "handing over leadership to nodes with free disk space", "slots=%" PRIu32, moved);
 }
 
-/* Logs that the node has crossed the hard limit, and raises the alarm if the disk has become full. before: the level
- * of the previous measurement. */
+/* Logs that the free space has crossed the hard limit, and raises the alarm if the disk has become full. The alarm ends
+ * only above the soft limit (report_low). before: the level of the previous measurement. */
 static void report_full(struct node *node, const struct space_measurement *measured, enum space_level before)
 {
     bool is_full = measured->level >= SPACE_FULL;
@@ -558,8 +560,8 @@ static void report_full(struct node *node, const struct space_measurement *measu
                 measured->spare_bytes >> 20, hard_limit_mb(node));
 }
 
-/* Logs that the node has crossed the soft limit. Ends the alarm above that limit, and raises it between the two
- * limits. before: the level of the previous measurement. */
+/* Logs that the free space has crossed the soft limit. Ends the alarm above that limit, and raises it between the soft
+ * and the hard limit. Below the hard limit, report_full raises it. before: the level of the previous measurement. */
 static void report_low(struct node *node, const struct space_measurement *measured, enum space_level before)
 {
     if (measured->level == before)
@@ -652,8 +654,8 @@ static bool is_needed_for_commit(struct group *group, raft_index first_refused)
     if (refuses(group->node, WORK_NEEDED_ENTRIES))
         return false;
 
-    /* group->refused_index is the index of the refused entry that is being timed. limit_if_full resets it to 0 once that
-     * entry is committed. */
+    /* refused_index is 0 while no timer runs. The caller resets it to 0 when the entry commits, so any other value
+     * means that the entry is still uncommitted. */
     if (group->refused_index == 0) {
         group->refused_index = first_refused;
         group->refused_ms = now_ms;
@@ -667,8 +669,8 @@ static bool is_needed_for_commit(struct group *group, raft_index first_refused)
  * that the follower refuses, such as an append. Returns packet unchanged, or a shortened copy stored in *shortened, or
  * NULL if nothing can be accepted.
  *
- * is_needed_for_commit stores the log index of a refused entry in group->refused_index, and times how long that entry stays
- * uncommitted. This function resets it to 0 when the entry commits, or the disk has space again. */
+ * The follower times how long a refused entry (group->refused_index) stays uncommitted. is_needed_for_commit starts
+ * that timer, and setting refused_index to 0 stops it. */
 static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
                                                struct raft_packet *shortened)
 {

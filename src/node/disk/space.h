@@ -45,8 +45,9 @@ void space_follow_options(struct node *node, const struct node_options *before);
 /* Measures the free space, creates or releases the ballast file, and tells the store how much space its compactions
  * must leave free. Thread: disk */
 void space_measure(struct node *node, struct space_measurement *ret);
-/* Acts on a measurement, and begins a new share (space_has_share). Returns true if the old share was used up: writes
- * may have waited for the new one, and the caller must retry them. */
+/* Acts on a measurement: stores it, updates the alarm, reports the free space to the Raft cores, and hands over
+ * leadership if space is low. Also begins a new share (space_has_share). Returns true if the old share was used up:
+ * writes may have waited for the new one, and the caller must retry them. */
 bool space_update(struct node *node, const struct space_measurement *measured);
 
 bool space_is_low(const struct node *node); /* whether the level is SPACE_LOW or worse. Thread: any */

@@ -15,8 +15,8 @@
  *   purge     to remove the bytes of deleted messages from all files of a node
  *   erasure   a delete, an edit or a job with `erase`: its client has asked for a purge at once
  *   job       deletes the messages of a *selection* of users and channels, in many steps
- *   part      the range of log indexes (before.erasures_through, target] whose erasures one run of the purge removes from a
- *             slot. Earlier runs have removed those up to before.erasures_through
+ *   part      the range of log indexes (before.erasures_through, target] whose erasures one run of the purge removes
+ *             from a slot. Earlier runs have removed those up to before.erasures_through
  *   user row  says that a user has written in a channel. Its key has the user's name
  *   forget    to remove an empty channel together with its name
  *   search    struct channel_search. It *fails* when is_ok becomes false: the channels then count as unknown */
@@ -96,8 +96,8 @@ static void add_channels_of_records(struct channel_search *search)
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* Notes the channel numbers in `list` (each an le64), so that resolve_channel_numbers looks up their names. search->unresolved_numbers is
- * used as a set, so the value does not matter. */
+/* Notes the channel numbers in `list` (each an le64), so that resolve_channel_numbers looks up their names.
+ * search->unresolved_numbers is used as a set, so the value does not matter. */
 static void queue_channel_numbers(struct channel_search *search, struct bytes list)
 {
     for (struct reader numbers = reader_of(list); reader_left(&numbers) > 0;)
@@ -157,8 +157,8 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     return search->is_ok;
 }
 
-/* Adds the channels in search->unresolved_numbers. No index leads from a number to a name, so this scans the slot's channels.
- * The search fails if a number is not found. */
+/* Adds the channels in search->unresolved_numbers. No index leads from a number to a name, so this scans the slot's
+ * channels. The search fails if a number is not found. */
 static void resolve_channel_numbers(struct channel_search *search)
 {
     if (map_count(search->unresolved_numbers) == 0)
@@ -191,8 +191,8 @@ bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part
     if (msg_get_slot_state(msg, part->slot, &state, NULL) != OK)
         return false;
 
-    /* The search needs all records of erasures and all rows of jobs above before.erasures_through. But those up to the log index
-     * requested_floor may have been removed. */
+    /* The search needs all records of erasures and all rows of jobs above before.erasures_through. But those up to the
+     * log index requested_floor may have been removed. */
     if (state.requested_floor > part->before.erasures_through)
         return false;
 

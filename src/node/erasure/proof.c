@@ -221,8 +221,8 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
 {
     struct msg_unproven found;
 
-    /* The copy is valid for the Raft term in which it was read. When the slot gets something new to prove, proof_request_reread
-     * resets cached_in_term. */
+    /* The copy is valid for the Raft term in which it was read, or until the slot gets something new to prove
+     * (proof_request_reread then sets cached_in_term to 0). */
     if (proof->cached_in_term == group->term)
         return true;
     if (!reads_are_ready(&proof->gate, group, prefetch_unproven, /* unused arg */ 0))

@@ -77,8 +77,8 @@ struct pass {
     uint32_t parts_count;
     struct store_purge table_purge;
     bool has_key_ranges; /* table_purge has the keys of the pass; there may be none */
-    /* tables_kept_by, err and why are the results of store_purge. tables_kept_by says what prevents the deletion of old tables;
-     * NULL: nothing. */
+    /* tables_kept_by, err and why are the results of store_purge. tables_kept_by says what prevents the deletion of old
+     * tables; NULL: nothing. */
     const char *tables_kept_by;
     enum err err;
     struct why why;
@@ -210,7 +210,7 @@ static void scan_slots(struct node *node)
     }
 }
 
-/* Whether the files still have deleted bytes of the slot (due.oldest_unpurged_ms is 0 if not), or rows of a dropped replica. */
+/* Whether the files still have deleted bytes of the slot, or rows of a dropped replica. */
 static bool has_unpurged_bytes(const struct purge_slot *slot)
 {
     return slot->due.oldest_unpurged_ms != 0 || slot->purged.state == PURGED_DROPPED;
@@ -224,15 +224,17 @@ static bool can_purge(const struct group *group)
     if (!replica_is_complete(group) && purge_slot_of(group)->purged.state != PURGED_DROPPED)
         return false;
 
-    /* A pass must remove the applied entries from the Raft log, which begins after base.index. That is not possible
-     * during an install. It must also wait for a removal of the replica to end, or rewritten tables would still have
-     * its rows. */
+    /* A pass must remove the applied entries from the Raft log. The log has such entries if `applied` is above
+     * base.index, after which it begins. They cannot be removed during an install.
+     *
+     * A replica that is being removed must wait too: the rewritten tables would keep the rows that are not removed
+     * yet. */
     bool is_log_blocked = group->state == REPLICA_INSTALLING && group->applied > group->base.index;
     return !is_log_blocked && group->state != REPLICA_REMOVING;
 }
 
-/* Whether a pass of this kind should begin. If no slot needs one, also clears the reason why the last pass was
- * postponed. */
+/* Whether a pass of this kind should begin. If no slot needs one, also clears last_failure, so that it is no longer
+ * reported to the operator. */
 static bool is_pass_due(struct node *node, struct pass *pass)
 {
     if (pass->state != PASS_IDLE || node->now_ms < pass->retry_at_ms)
@@ -335,8 +337,9 @@ static void choose_working_pass(struct node *node)
     struct purge *purge = node->purge;
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
 
-    /* Urgent passes must not starve the routine pass. So after each urgent pass, the routine pass has priority until
-     * routine_priority_until_ms. If it has paused before that time (at entered_ms), it gets another step first. */
+    /* Urgent passes must not starve the routine pass, so it has priority for a while after each of them. If its last
+     * step has ended (entered_ms) before that time was over, it gets another step before a new urgent pass is
+     * planned. */
     bool routine_has_priority = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_priority_until_ms;
 
     /* What is due is found by scan_slots, once a second. So plan passes only once after each scan. */
@@ -369,8 +372,8 @@ static void rewrite_run(struct node_background_job *job)
     struct node *node = job->node;
     struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
 
-    /* The first run collects the key ranges in pass->table_purge. A slot with too many is rewritten as a whole. Later runs
-     * continue the rewrite. */
+    /* The first run collects the key ranges in pass->table_purge. A slot with too many is rewritten as a whole. Later
+     * runs continue the rewrite. */
     if (!pass->has_key_ranges) {
         uint32_t max_ranges = NODE_PURGE_RANGES_MAX / pass->parts_count;
         for (uint32_t i = 0; i < pass->parts_count; i++)
@@ -395,7 +398,7 @@ static void postpone(struct node *node, struct pass *pass, const char *cause, ui
 /* Postpones the pass after an error of store_purge. The error decides for how long. */
 static void rewrite_failed(struct node *node, struct pass *pass)
 {
-    if (pass->err == ERR_CORRUPT) { /* the table must be repaired first */
+    if (pass->err == ERR_CORRUPT) { /* each scan tries again, until the table is repaired */
         postpone(node, pass, "damaged_table", /* pause_ms */ 0);
     } else if (pass->err == ERR_DISK_FULL) {
         /* Pause ten times as long as the attempt took, so that failed attempts use little of the time. */
@@ -418,9 +421,8 @@ static void rewrite_done(struct node_background_job *job)
         return;
     }
 
-    pass->last_failure = NULL; /* stop reporting the cause of an earlier failure */
+    pass->last_failure = NULL;
 
-    /* tables_kept_by is the store's reason why tables with deleted bytes still exist, or NULL if none is left. */
     if (pass->tables_kept_by == NULL) {
         /* The tables are clean. The Raft logs are next, each up to the entry that is applied at this moment. */
         for (uint32_t i = 0; i < node->groups_count; i++)
@@ -439,8 +441,8 @@ static void rewrite_done(struct node_background_job *job)
 /* Called repeatedly in PASS_SHORTENING. Removes the entries up to shorten_to_index from the Raft logs, and enters the
  * next state when that is done.
  *
- * All slots share the log's files, and remaining entries must be copied when the files are replaced. So this shortens
- * the logs of all slots, although only those in the pass need it. */
+ * Only the slots in the pass need this. But all slots share the log's files, and the next step must copy every
+ * remaining entry to new files. Shortening the other logs too leaves less to copy. */
 static void shorten_logs(struct node *node, struct pass *pass)
 {
     /* At first the pass is patient. It keeps the entries that a running member has not received, because that member
@@ -536,21 +538,21 @@ static void end_part(const struct pass *pass, const struct group *group)
     const struct purge_part *part = slot->parts[pass->kind];
     purged_index_advance(&slot->purged, part);
 
-    /* The part has purged only the erasures, so other deletes may still be pending. Clearing has_read_deletes makes scan_slots
-     * read the slot's list of deletes again, and find out. */
+    /* If the part has purged only the erasures, other deletes may still be pending. Have the next scan read them
+     * again. */
     if (part->scope == PURGE_ERASURES) {
         slot->due.is_urgent = slot->due.has_read_deletes = false;
         return;
     }
 
-    /* The part has purged all deletes, so reset what is due. Any delete that is still unpurged was applied after the
-     * pass began, at began_cluster_ms. Keep that time in deletes_not_before_ms, as a bound on the age of such deletes. If an
-     * install has begun, there is no bound (0), because it can bring deletes of any age. */
+    /* The part has purged all deletes up to its target, so nothing is due until the next scan finds newer ones. Those
+     * were applied after the pass began, which limits their age. But an install can bring deletes of any age, so an
+     * incomplete replica gets 0 (unknown). */
     slot->due = (struct purge_due){.deletes_not_before_ms = replica_is_complete(group) ? pass->began_cluster_ms : 0};
     purge_counts_subtract(&slot->counts, part);
 
-    /* An urgent pass gets here too if it could not limit itself to the erasures, and has purged all deletes instead.
-     * Take the slot out of a paused routine pass, whose work on it is then done. */
+    /* This may be an urgent pass that has purged all deletes of the slot, and not only its erasures. A paused routine
+     * pass then has nothing left to do for the slot, so take the slot out of it. */
     slot->parts[PASS_ROUTINE] = NULL;
 }
 
@@ -615,8 +617,7 @@ const char *purge_blocked_by(const struct group *group)
     if (!has_unpurged_bytes(purge_slot_of(group)))
         return NULL;
 
-    /* Only one pass works at a time, and both work on the same files. So an obstacle of either concerns this slot.
-     * last_failure says why the last attempt has failed, and blocked_by what a running pass waits for. */
+    /* Only one pass works at a time, and both work on the same files. So an obstacle of either concerns this slot. */
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++) {
         const struct pass *pass = &group->node->purge->passes[kind];
         const char *cause = pass->last_failure != NULL ? pass->last_failure : pass->blocked_by;

@@ -27,8 +27,8 @@
  *                 may still be in the files
  *   cluster time  the wall-clock time on which a majority of the nodes agrees (node_time_ms). node->now_ms is
  *                 monotonic time
- *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk. reads_are_ready
- *                 starts one if it is needed, and then returns false */
+ *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk.
+ *                 reads_are_ready starts one if it is needed, and then returns false */
 #include "node/disk/space.h"
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
@@ -42,8 +42,7 @@ void purge_request_reread(struct group *group)
 
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms)
 {
-    /* oldest_unpurged_ms is the time of the oldest thing to purge, and 0 only if there is none. noticed_ms is when this process
-     * learned that there is one. */
+    /* oldest_unpurged_ms == 0 means that there is nothing to purge. So a time of 0 is stored as 1. */
     if (due->oldest_unpurged_ms == 0)
         due->noticed_ms = node->now_ms;
     if (due->oldest_unpurged_ms == 0 || time_ms < due->oldest_unpurged_ms)
@@ -80,11 +79,12 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     due->has_read_deletes = true;
     due->is_urgent = state.erase > slot->purged.erasures_through; /* state.erase: the log index of the latest erasure */
 
-    /* The deadline counts from the oldest unpurged delete. Of the times passed to purge_due_add, `due` keeps the
-     * earliest.
+    /* The deadline counts from the oldest unpurged delete. Each purge_due_add below offers a time for that delete, and
+     * `due` keeps the earliest.
      *
-     * Step 1 covers the deletes whose records a busy slot removes before the purge. While all records exist, only save
-     * a lower bound for their times in deletes_not_before_ms. Once some are gone, add that bound in their place. */
+     * A busy slot can remove the record of a delete, and with it the time, before the delete is purged. So while all
+     * records exist, remember the earliest time that an unpurged delete can have (deletes_not_before_ms). Once records
+     * are missing, offer the remembered time for them. */
     bool has_all_records = state.floor <= purged_index;
     if (has_all_records && first.count > 0)
         due->deletes_not_before_ms = MAX(first.oldest_ms, 1); /* 0 would mean that no time is saved */
@@ -95,8 +95,9 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     else
         due->has_unknown_age = true; /* no time is saved, as after a restart: the age is unknown */
 
-    /* Step 2 adds the oldest record that still exists. Without one, the purged index may still have to advance: past
-     * removed records, or past an erasure that found no message and so left no record. Add the current time then. */
+    /* Offer the time of the oldest record that still exists. Even without a record, a pass is needed if the purged
+     * index is below removed records, or below an erasure that found no message and so left no record. Offer the
+     * current time then. */
     if (first.count > 0)
         purge_due_add(node, due, first.oldest_ms);
     else if (state.erase > purged_index || !has_all_records)
@@ -117,8 +118,9 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
     if (err != OK)
         return err;
 
-    /* The marker needs a pass if it is above the purged index. It can even be above the applied index, but a pass
-     * purges only up to there. So ask for no pass while everything applied is purged already. */
+    /* A pass is needed if it would bring the purged index closer to the marker's index. A pass gets only as far as the
+     * applied index. For example, with the marker at 12 and the slot both applied and purged up to 10, a pass is
+     * useless until more is applied. */
     if (MIN(marker.log_index, group->applied) > slot->purged.deletes_through) {
         purge_due_add(group->node, &slot->due, marker.time_ms);
         /* Each marker overwrites the previous one. If this is the first read since the node started, an older
@@ -146,8 +148,9 @@ static void prefetch_deletes_and_marker(struct node *node, slot_id slot, uint64_
         prefetch_marker(node, slot, purged);
 }
 
-/* Notes in slot->install_wait that the slot's purge waits until an install has made the replica complete, so that
- * purge_offer_overdue can report a long wait. Clears slot->due, which is read anew after the install. */
+/* Called for an incomplete replica, whose deletes cannot be purged. Records in slot->install_wait since when the purge
+ * has waited, for the metric of overdue work. Repeated calls keep the first time (owed_set). Clears slot->due, which is
+ * read anew once an install has completed the replica. */
 static void note_blocked_by_install(struct group *group, struct purge_slot *slot)
 {
     /* The wait counts from the oldest unpurged delete, if there is one. Convert its cluster time to monotonic time,
@@ -173,9 +176,9 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     }
     slot->install_wait.blocked_by = NULL; /* the purge waits for no install */
 
-    /* Skip the reads if they can bring no news. The delete log is unchanged while has_read_deletes is set, because each new
-     * delete clears the flag. The marker can change with any applied entry. But a new marker matters only if nothing
-     * older is waiting for a purge (oldest_unpurged_ms is 0). */
+    /* Skip the reads if they can bring no news. The delete log is unchanged while has_read_deletes is set, because each
+     * new delete clears the flag. Any applied entry can write a new marker, but that matters only if nothing older is
+     * already waiting for a purge. */
     bool may_have_new_marker = due->oldest_unpurged_ms == 0 && due->marker_read_index != group->applied;
     if (due->has_read_deletes && !may_have_new_marker)
         return OK;
@@ -216,8 +219,8 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
     if (space_is_low(node))
         return true;
 
-    /* A pass is due if the oldest delete (oldest_unpurged_ms, in cluster time) is older than due_age_ms. It is also due once this
-     * process has known of the delete for that long, so that a wrong clock cannot delay the purge. */
+    /* A pass is due if the oldest delete is older than due_age_ms by the cluster time. It is also due once this process
+     * has known of the delete for that long, so that a wrong clock cannot delay the purge. */
     uint64_t due_age_ms = routine_age_ms(node);
     uint64_t known_for_ms = node->now_ms - due->noticed_ms;
     if (due->oldest_unpurged_ms < node_ago_ms(node, due_age_ms) || known_for_ms >= due_age_ms)
@@ -234,7 +237,7 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
     uint64_t deadline_ms = node->options.erase_deadline_ms;
     const char *blocked_by = purge_blocked_by(group); /* the cause of the delay, for the operator; or NULL */
 
-    /* The normal case: the slot has unpurged deletes or a marker. oldest_unpurged_ms is the cluster time of the oldest. */
+    /* The normal case: the slot has unpurged deletes or a marker. */
     if (slot->due.oldest_unpurged_ms != 0) {
         /* A wrong cluster time must not hide the delay. So also count it on the monotonic clock, from when this process
          * learned that a purge is needed (noticed_ms), and report the longer delay. */

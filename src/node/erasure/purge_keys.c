@@ -14,8 +14,8 @@
  *   erasure       a delete, an edit or a delete job whose client has asked for a purge at once
  *   part          what a pass does for one slot: it purges the deletes up to the log index `target`. `before` says
  *                 how far the slot was purged when the pass began
- *   purged index  before.deletes_through: all deletes up to this log index are purged. before.erasures_through says the same for the
- *                 erasures
+ *   purged index  before.deletes_through: all deletes up to this log index are purged. before.erasures_through says the
+ *                 same for the erasures
  *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
  *                 delete
  *   floor         the log index above which the delete log is complete. Older records may have been removed
@@ -100,7 +100,8 @@ static bool has_unrecorded_rows(struct store *store, const struct purge_part *pa
 }
 
 /* Adds the old versions of rows that contain names, which can be personal data. Nothing records whose names these are,
- * so even a pass for erasures takes them all. Returns false if a row cannot be read. */
+ * so even a pass for erasures takes them all. They are therefore already purged up to erasures_through. Returns false
+ * if a row cannot be read. */
 static bool add_rows_with_names(struct store *store, const struct purge_part *part, struct store_purge *purge)
 {
     raft_index erased = part->before.erasures_through;
@@ -119,9 +120,11 @@ static bool add_rows_with_names(struct store *store, const struct purge_part *pa
 
 /* ---- the channels of erasures ----------------------------------------------------------------- */
 
-/* Whether the slot may have bytes to purge outside these channels: deletes of other channels, deletes without a
- * record, or expired dedup rows. If it has none, the pass can purge all deletes at no extra cost. So a wrong answer
- * changes only what the pass costs. */
+/* Whether the slot may have bytes to purge outside these channels: deletes of other channels, deletes without a record,
+ * or expired dedup rows. Also true after a read error.
+ *
+ * The caller purges only these channels if the result is true, and all deletes otherwise. Both choices purge the
+ * erasures, so the result need not be exact. */
 static bool has_other_deletes(struct store *store, struct msg *msg, const struct purge_part *part,
                               const struct erased_channels *channels)
 {
@@ -185,8 +188,7 @@ static bool add_all_deletes(struct store *store, struct msg *msg, const struct p
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
                     struct store_purge *purge)
 {
-    /* Every pass purges the old rows that contain names, such as those of users. covers_everything stays true while the
-     * ranges are certain to cover all that must be purged. */
+    /* Every pass purges the old rows that contain names, such as those of users. */
     bool covers_everything = add_rows_with_names(store, part, purge);
 
     /* Prefer the channels of the erasures, and else take the pending deletes of all channels. */

@@ -31,7 +31,7 @@ enum purged_index_state {
 struct purged_index {
     enum purged_index_state state;
     raft_index deletes_through;  /* the *purged index*: all deletes up to this log index are purged */
-    raft_index erasures_through; /* the *erased index*: the erasures up to this one are. It is at least `index` */
+    raft_index erasures_through; /* the *erased index*: the erasures up to this one are. At least deletes_through */
     uint64_t dropped_ms;         /* DROPPED: the monotonic time since which this process knows the state */
 };
 
@@ -142,8 +142,8 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- purge_counts.c --------------------------------------------------------------------------- */
-/* Counts some of the deletes that were applied before the counting began. Reads at most *records_left records, and subtracts
- * their number from *records_left. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
+/* Counts some of the deletes that were applied before the counting began. Reads at most *records_left records, and
+ * subtracts their number from *records_left. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *records_left);
 /* Subtracts the deletes that the part has purged from the counts. The part must have purged all kinds of deletes
  * (PURGE_ALL), not only erasures. */

@@ -50,8 +50,9 @@ const struct purged_index *purged_index_load(struct group *group)
     if (err == OK)
         err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_ERASED, &erased_row);
 
-    /* purge_on_replica_dropped stores DROPPED_ROW in place of the purged index. In the normal case, take both indexes from their
-     * rows. The erased index is at least the purged index, because purging all deletes includes the erasures. */
+    /* purge_on_replica_dropped stores DROPPED_ROW in place of the purged index. In the normal case, take both indexes
+     * from their rows. The erased index is at least the purged index, because purging all deletes includes the
+     * erasures. */
     if (purged_row.log_index == DROPPED_ROW.log_index && purged_row.time_ms == DROPPED_ROW.time_ms)
         *purged = dropped_state(group->node);
     else
@@ -94,8 +95,8 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
 
 void purged_index_advance(struct purged_index *purged, const struct purge_part *part)
 {
-    /* The pass has relied on everything up to part->before being purged, so the indexes must not have gone back since.
-     * Only purge_on_replica_dropped lowers them, and it takes the slot out of the pass. */
+    /* The pass has skipped what was already purged when it began (part->before), so the indexes must not have gone back
+     * since. They go back only when the replica is dropped, and that takes the slot out of the pass. */
     assert(purged->state == part->before.state);
     assert(purged->deletes_through == part->before.deletes_through);
     assert(purged->erasures_through >= part->before.erasures_through);
@@ -157,9 +158,10 @@ static raft_index highest_purged_index(struct group *group)
  * index `index`. */
 static void put_install_markers(struct group *group, raft_index index, bool is_full)
 {
-    /* The markers normally get the install's index. But this replica can be ahead of the install. The markers must then
-     * cover its discarded rows, which go up to the applied index. If unapplied log entries are discarded too, add 1:
-     * the slot may be purged up to the applied index already, and only a higher marker causes another purge. */
+    /* The discarded bytes count as gone once the slot is purged up to the markers' index. That is normally the
+     * install's index, but this replica can be ahead of the install. If it has applied up to 100, the markers need at
+     * least 100 to cover its rows. If it also discards unapplied entries, they need 101: the slot may be purged up to
+     * 100 already, and only a higher marker causes another pass. */
     bool has_unapplied = group->last.index > group->applied;
     raft_index min_index = has_unapplied ? group->applied + 1 : group->applied;
     raft_index marker_index = MAX(index, min_index);
@@ -174,9 +176,10 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
         purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marker_index);
     }
 
-    /* While it runs, an install saves the key of the row that it has reached. A key can contain a name, so the saved
-     * keys must always be purged: their marker goes above the purged index. A purged index beyond `index` does not
-     * count, because purge_on_install is about to reset it. */
+    /* A running install keeps overwriting a progress row with the last key that it has received, and a key can contain
+     * a name. The old versions of that row (VALUES_REPLACED) always need another pass, so their marker must be above
+     * the purged index. If the slot is purged beyond `index`, the caller is about to reset the purged index to 0, so it
+     * is enough to exceed `index`. */
     raft_index purged_index = MIN(highest_purged_index(group), index);
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marker_index, purged_index + 1));
 }
@@ -201,7 +204,7 @@ void purge_on_install(struct group *group, raft_index index, bool is_full)
     /* The install can bring deletes of any number and age, so forget what was known about the unpurged ones. */
     slot->counts = (struct purge_counts){0};
     slot->due.deletes_not_before_ms = 0; /* their earliest possible time is unknown */
-    purge_request_reread(group);         /* makes the purge read the slot's deletes again */
+    purge_request_reread(group);
 }
 
 /* ---- queries ---------------------------------------------------------------------------------- */

@@ -68,8 +68,8 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
     utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* truncation may have split a character */
 }
 
-/* Raises the alarm, and sets its detail. An event (is_event) is counted each time, and is saved if its kind is kept.
- * A condition is counted only when it begins. */
+/* Raises the alarm, and sets its detail. An event (is_event) is counted each time, and a condition only when it begins.
+ * An event of a kept kind must survive a restart, so the alarm is marked for the next alarm_save. */
 static void raise_event_or_condition(struct node *node, enum node_alarm_kind kind, bool is_event, const char *format,
                                      va_list args)
 {
