@@ -54,9 +54,9 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
     struct channel channel = query->channel == NULL ? (struct channel){0} : *query->channel;
     codec_channel(codec, &channel, /* may_be_none */ true);
     if (codec_is_reading(codec) && channel.id.len > 0) {
-        struct channel *kept = arena_alloc(codec->arena, sizeof(*kept));
-        *kept = channel;
-        query->channel = kept;
+        struct channel *arena_channel = arena_alloc(codec->arena, sizeof(*arena_channel));
+        *arena_channel = channel;
+        query->channel = arena_channel;
     }
 
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -224,12 +224,12 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         return true;
     case MSG_QUERY_RULES:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-        codec_bool(codec, &query->rules.counts);
-        if (query->rules.counts)
+        codec_bool(codec, &query->rules.tries_rule);
+        if (query->rules.tries_rule)
             retention_rule_fields(codec, &query->rules.rule);
         codec_bool(codec, &query->rules.is_one_channel);
-        codec_block(codec, &query->rules.lifted, HOLD_NAME_MAX_BYTES);
-        ttl_place_fields(codec, &query->rules.ttls);
+        codec_block(codec, &query->rules.hold_to_lift, HOLD_NAME_MAX_BYTES);
+        ttl_place_fields(codec, &query->rules.ttl_place);
         codec_channel(codec, &query->rules.after, /* may_be_none */ true);
         return true;
     case MSG_QUERY_FEED:
@@ -556,7 +556,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         retention_rules_fields(codec, &answer->rules.rules);
         CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels, &answer->rules.held_messages);
         codec_channel(codec, &answer->rules.next, /* may_be_none */ true);
-        ttl_place_fields(codec, &answer->rules.ttls);
+        ttl_place_fields(codec, &answer->rules.ttl_place);
         return;
     case MSG_QUERY_KINDS:
         break;

@@ -44,7 +44,7 @@ static void put_range(struct buf *buf, uint64_t start, uint64_t end)
 }
 
 /* Returns an allocated copy of the contents of buf, and frees buf. */
-static struct bytes take_bytes(struct buf *buf)
+static struct bytes copy_and_free_buf(struct buf *buf)
 {
     struct bytes ret = buf->len == 0 ? BYTES_NONE : bytes_of(alloc_copy(buf->data, buf->len), buf->len);
     buf_done(buf);
@@ -56,7 +56,7 @@ struct bytes skipped_add(struct bytes skipped, struct range range)
     struct buf buf = BUF_INIT;
     buf_append_bytes(&buf, skipped);
     put_range(&buf, range.start, range.end);
-    return take_bytes(&buf);
+    return copy_and_free_buf(&buf);
 }
 
 struct bytes skipped_encode(const struct ranges *ranges)
@@ -64,5 +64,5 @@ struct bytes skipped_encode(const struct ranges *ranges)
     struct buf buf = BUF_INIT;
     for (size_t i = 0; i < ranges->count; i++)
         put_range(&buf, ranges->items[i].start, ranges->items[i].end);
-    return take_bytes(&buf);
+    return copy_and_free_buf(&buf);
 }

@@ -271,24 +271,24 @@ struct msg_ttl_place {
 /* Asks for the retention rules of a slot. For a dry run, it also counts the messages that a change would delete. One
  * query examines only a few channels, starting after `after`. */
 struct msg_rules_query {
-    bool counts; /* count the messages that `rule` alone would delete now */
+    bool tries_rule; /* count the messages that `rule` alone would delete now */
     struct retention_rule rule;
     bool is_one_channel; /* count only the channel whose id equals the prefix of the rule */
 
     /* Not empty: count the messages that rules, limits and ttls would delete now without the hold of this name. */
-    struct bytes lifted;
-    struct msg_ttl_place ttls; /* in the channel `after`; that of the previous answer */
+    struct bytes hold_to_lift;
+    struct msg_ttl_place ttl_place; /* in the channel `after`; that of the previous answer */
 
     struct channel after; /* `next` of the previous answer; no id: from the beginning */
     uint64_t now_ms;      /* the node that answers sets it */
 };
 
 struct msg_rules {
-    struct retention_rules rules; /* of the slot */
-    uint64_t messages, channels;  /* the messages that would be deleted, and the number of their channels */
-    uint64_t held_messages;       /* further ones that the rule would delete if no legal hold covered them */
-    struct channel next;          /* no id: the slot has no more channels */
-    struct msg_ttl_place ttls;    /* in the channel `next` */
+    struct retention_rules rules;   /* of the slot */
+    uint64_t messages, channels;    /* the messages that would be deleted, and the number of their channels */
+    uint64_t held_messages;         /* further ones that the rule would delete if no legal hold covered them */
+    struct channel next;            /* no id: the slot has no more channels */
+    struct msg_ttl_place ttl_place; /* in the channel `next` */
 };
 
 /* ---- queries as values, for msg_ask and msg/remote.h ------------------------------------------- */

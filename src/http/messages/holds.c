@@ -394,7 +394,7 @@ static void lift_hold(struct request *req)
          * it removed the hold from slot 0 only. So first copy slot 0's list to the others, even in a dry run. */
         rules_update_copy(req);
     } else if (state->is_dry_run) {
-        rules_update_dry_run(req, &(struct msg_rules_query){.lifted = state->hold.name}, reply_expiring_counts);
+        rules_update_dry_run(req, &(struct msg_rules_query){.hold_to_lift = state->hold.name}, reply_expiring_counts);
     } else {
         *holds = holds_without(holds, at, &req->arena);
         rules_update_propose(req);

@@ -139,7 +139,7 @@ static void reply_dry_run(struct request *req)
 static void start_dry_run(struct request *req, const struct limits_request *limits)
 {
     request_ask(req, MSG_QUERY_RULES)->rules =
-        (struct msg_rules_query){.counts = true,
+        (struct msg_rules_query){.tries_rule = true,
                                  .is_one_channel = true,
                                  .rule = {.name = bytes_of_string("channel"),
                                           .channel_type = type_filter_of(req->channel.type),

@@ -225,7 +225,7 @@ static void put_or_delete_rule(struct request *req)
     } else if (state->is_delete) { /* 404: the rule does not exist, or the caller may not see it */
         finish_without_rule(req);
     } else if (state->is_dry_run) {
-        rules_update_dry_run(req, &(struct msg_rules_query){.counts = true, .rule = state->rule}, reply_dry_run);
+        rules_update_dry_run(req, &(struct msg_rules_query){.tries_rule = true, .rule = state->rule}, reply_dry_run);
     } else {
         change_list(req, state, at, /* drops_old */ exists);
         rules_update_propose(req); /* stores the list; the reply follows once all slots have a copy */

@@ -106,7 +106,7 @@ static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, str
      * channel `next`, and at the place `ttls` among that channel's messages with a time to live. */
     if (slot == scan->slot) {
         ret->rules.after = update->counted.next;
-        ret->rules.ttls = update->counted.ttls;
+        ret->rules.ttl_place = update->counted.ttl_place;
     }
 }
 
@@ -129,7 +129,7 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
          * answer, so it is copied to update->next_id. */
         struct channel next = answer.rules.next;
         update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
-        update->counted.ttls = answer.rules.ttls;
+        update->counted.ttl_place = answer.rules.ttl_place;
         scan->more = next.id.len > 0;
         if (scan->more)
             memcpy(update->next_id, next.id.data, next.id.len);

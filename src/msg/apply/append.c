@@ -59,22 +59,22 @@
 /* What is known about one part of the append while it is applied. */
 struct plan_part {
     struct head *head;
-    uint64_t seq_base; /* the seq after which the channel begins, if it is new */
-    enum err mismatch; /* the error if a condition of the part does not hold, otherwise OK */
+    uint64_t seq_base;      /* the seq after which the channel begins, if it is new */
+    enum err condition_err; /* the error if a condition of the part does not hold, otherwise OK */
     /* The result of this part's first message whose original seq was refused. Later messages of the part whose
      * original seq is new get the same result (original_seq_refuses). */
-    struct msg_append_result refusal;
+    struct msg_append_result first_seq_refusal;
 };
 
 /* What the phase look_up_all has read for an entry, and the results. A message's *position* in the entry, counted
  * through all parts, is its index in the arrays. */
 struct append_plan {
     struct plan_part *parts;
-    struct dedup_hit *hits;           /* one per message; NULL: no message has a client_msg_no */
-    struct original_found *originals; /* one per message; NULL: the command imports nothing */
+    struct dedup_hit *dedup_hits;           /* one per message; NULL: no message has a client_msg_no */
+    struct original_found *originals_found; /* one per message; NULL: the command imports nothing */
     /* Maps a channel (struct head *) to the deleted range that holds the last hole that this entry has added to it.
      * Owned; the map may be NULL. */
-    struct map *tails;
+    struct map *latest_tails;
     uint32_t messages_count;
     uint32_t client_msg_no_count;      /* messages with a client_msg_no */
     struct msg_append_result *results; /* in the entry's result, or in msg->arena */
@@ -98,7 +98,7 @@ static void plan_init(const struct command_append *append, struct arena *arena, 
     }
 
     if (has_originals)
-        plan->originals = arena_zero(arena, plan->messages_count * sizeof(*plan->originals));
+        plan->originals_found = arena_zero(arena, plan->messages_count * sizeof(*plan->originals_found));
 }
 
 enum err append_look_up_channel(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret_head,
@@ -139,10 +139,10 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     if (err != OK)
         return err;
 
-    /* `reused` means that the client_msg_no is known with another payload. If the leader has left out (withheld) the
+    /* `has_other_payload` means that the client_msg_no is known with another payload. If the leader has left out (withheld) the
      * payload, that comparison is meaningless, so treat the message as a retry. */
     if (has_client_msg_no(message) && original->is_withheld)
-        ret_hit->reused = false;
+        ret_hit->has_other_payload = false;
 
     /* The imported message of a blocked user will be stored as a hole. For that, store_hole needs the deleted range at
      * the channel's end, if there is one. Looking up a hole reads that range into ret_found->tail. */
@@ -164,13 +164,13 @@ static enum err look_up_all(struct msg *msg, struct slot *slot, const struct com
         err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
 
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
-            /* plan->hits gets the dedup rows. It is NULL if no message has a client_msg_no. */
-            struct dedup_hit *hit = plan->hits == NULL ? NULL : &plan->hits[position];
+            /* plan->dedup_hits gets the dedup rows. It is NULL if no message has a client_msg_no. */
+            struct dedup_hit *hit = plan->dedup_hits == NULL ? NULL : &plan->dedup_hits[position];
             if (part->originals == NULL)
                 err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
             else
                 err = look_up_original(msg, slot, planned, &part->messages[m], &part->originals[m], hit,
-                                       &plan->originals[position], why);
+                                       &plan->originals_found[position], why);
         }
     }
     return err;
@@ -202,7 +202,7 @@ static void set_duplicate(struct msg_append_result *result, uint32_t slot, const
 
 /* Whether the part's channel has used no seq, and has the name of a forgotten channel. Only such a name makes the seq
  * after which a channel begins (part->seq_base) differ from the slot's default; see forget_seq_base. */
-static bool is_forgotten(const struct slot *slot, const struct plan_part *part)
+static bool has_forgotten_name(const struct slot *slot, const struct plan_part *part)
 {
     return part->head->last_seq == 0 && part->seq_base != slot->state.seq_base;
 }
@@ -218,7 +218,7 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
 
     /* A forgotten channel has lost its import position, so a repeated import could bring its deleted messages back. To
      * prevent that, count all times up to now as imported. */
-    if (is_forgotten(slot, part))
+    if (has_forgotten_name(slot, part))
         head->row.import_position = (struct import_position){.time_ms = entry->command->time_ms, .count = 1};
     if (skips_seqs)
         delete_add_hole(msg, slot, head, part->seq_base, /* is_skipped */ true, tail);
@@ -234,8 +234,8 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
  * The retention limit max_idle deletes all messages of a channel whose last message is too old. An import begins with
  * the oldest messages, so its channel looks idle until the newer ones arrive. Retention spares a channel for a while
  * after its created_ms. So for an old message, this moves created_ms to time_ms, the time of the command. */
-static bool protect_import(const struct slot *slot, struct head *head, const struct command_original *original,
-                           uint64_t time_ms)
+static bool extend_idle_protection(const struct slot *slot, struct head *head, const struct command_original *original,
+                                   uint64_t time_ms)
 {
     if (original->timestamp_ms == 0 || time_ms <= head->row.created_ms)
         return false;
@@ -261,15 +261,15 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
                        const struct append_plan *plan, const struct command_original *hole, uint32_t position)
 {
     struct head *head = part->head;
-    struct row_deleted *tail = &plan->originals[position].tail;
-    assert(part->mismatch == OK);
+    struct row_deleted *tail = &plan->originals_found[position].tail;
+    assert(part->condition_err == OK);
 
     /* If the channel ends with a deleted range, the hole extends it. look_up_all has read that range into *tail, but an
-     * earlier hole of this entry may have changed it since. So plan->tails keeps the latest range of each channel.
+     * earlier hole of this entry may have changed it since. So plan->latest_tails keeps the latest range of each channel.
      * map_put_u64 enters `tail` there, and returns the previous value, if any. */
-    const struct row_deleted *newer = map_put_u64(plan->tails, (uintptr_t)head, tail);
-    if (newer != NULL)
-        *tail = *newer;
+    const struct row_deleted *earlier_hole_tail = map_put_u64(plan->latest_tails, (uintptr_t)head, tail);
+    if (earlier_hole_tail != NULL)
+        *tail = *earlier_hole_tail;
 
     /* Create the channel if it is new, and add the hole. */
     begin_channel(msg, slot, part, entry, tail);
@@ -277,8 +277,8 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
 
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
     /* Keep retention from emptying the channel during the import. The hole has changed the channel row, so write it
-     * whatever protect_import returns. */
-    (void)protect_import(slot, head, hole, entry->command->time_ms);
+     * whatever extend_idle_protection returns. */
+    (void)extend_idle_protection(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
     plan->results[position].seq = hole->end_seq;
 }
@@ -304,7 +304,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
 {
     struct head *head = part->head;
     assert(position < ENTRY_MESSAGES_MAX); /* it must fit into its bits of the message id */
-    assert(part->mismatch == OK);
+    assert(part->condition_err == OK);
     assert(!original->is_withheld);
     assert(original->timestamp_ms <= entry->command->time_ms);
     assert_in_tests(!user_is_blocked(slot, message->from_uid));
@@ -312,7 +312,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
      * and deleted before. A forgotten channel has lost its import position, so the caller has refused such a
      * message. */
     if (original->seq == 0 && original->import_position.count != 0) {
-        assert(!is_forgotten(slot, part));
+        assert(!has_forgotten_name(slot, part));
         assert(import_position_is_after(original->import_position, head->row.import_position));
     }
 
@@ -326,7 +326,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
 
     /* A channel can be set to empty itself when its last message gets too old. The import of an old message must not
      * trigger that. */
-    if (protect_import(slot, head, original, entry->command->time_ms))
+    if (extend_idle_protection(slot, head, original, entry->command->time_ms))
         head_put_row(msg, slot, head, entry->index);
 
     struct row_message row = {
@@ -355,7 +355,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     head->last_seq = seq;
     head->last_timestamp_ms = row.timestamp_ms;
     head->totals = row.totals;
-    head_touch(msg, head);
+    head_mark_changed_in_batch(msg, head);
 
     /* Update the indexes that find messages by their expiry and by their sender. */
     expiry_add_message(msg, slot, head, seq, &row);
@@ -370,8 +370,8 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
 /* Returns whether the original seq, if there is one, continues the channel. Normally it must be the next seq. But a
  * hole may begin inside a deleted range at the channel's end (found->tail): if the channel ends with the deleted seqs 5
  * to 8, the hole 7 to 12 continues it. */
-static bool has_next_seq(const struct plan_part *part, const struct command_original *original,
-                         const struct original_found *found)
+static bool continues_channel(const struct plan_part *part, const struct command_original *original,
+                              const struct original_found *found)
 {
     uint64_t last_seq = part->head->last_seq == 0 ? part->seq_base : part->head->last_seq;
     bool begins_in_tail =
@@ -387,10 +387,10 @@ static enum err check_original(const struct entry *entry, const struct append_pl
                                const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
     struct msg_append_result *result = &plan->results[position];
-    if (plan->originals == NULL)
+    if (plan->originals_found == NULL)
         return OK;
 
-    const struct original_found *found = &plan->originals[position];
+    const struct original_found *found = &plan->originals_found[position];
 
     /* A message must not be earlier than the previous one. The exception is a message with an import position and no
      * seq: its time is raised to last_ms when it is stored. */
@@ -399,7 +399,7 @@ static enum err check_original(const struct entry *entry, const struct append_pl
 
     if (found->result.err != OK) /* look_up_all has already refused it */
         *result = found->result;
-    else if (!has_next_seq(part, original, found))
+    else if (!continues_channel(part, original, found))
         result->err = ERR_SEQ_MISMATCH;
     else
         original_check_time(original, earliest_ms, entry->command->time_ms, result);
@@ -415,24 +415,26 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
     struct msg_append_result *result = &plan->results[position];
 
     /* An import may be run twice. A message is not stored if the channel is already past its original seq or its import
-     * position. Both functions then set *result. After a conflict of seqs, part->refusal also refuses the part's later
+     * position. Both functions then set *result. After a conflict of seqs, part->first_seq_refusal also refuses the part's later
      * new seqs. */
-    if (plan->originals != NULL && original_seq_refuses(original, &plan->originals[position], &part->refusal, result))
+    if (plan->originals_found != NULL &&
+        original_seq_refuses(original, &plan->originals_found[position], &part->first_seq_refusal, result))
         return;
-    if (original_position_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
+    if (original_position_refuses(part->head, has_forgotten_name(slot, part), original, entry->command->time_ms,
+                                  result))
         return;
 
     /* Case 1: the client_msg_no is known. */
-    struct dedup_hit *hit = has_client_msg_no(message) ? &plan->hits[position] : NULL;
+    struct dedup_hit *hit = has_client_msg_no(message) ? &plan->dedup_hits[position] : NULL;
     if (hit != NULL) {
         /* look_up_all could not see the dedup rows that earlier messages of this command have added since. */
         if (!hit->found && plan->client_msg_no_count > 1)
-            dedup_find_fresh(msg, message, hit);
+            dedup_find_in_batch(msg, message, hit);
         if (hit->found && original_is_new(original, hit)) {
             /* The source of an import has used one client_msg_no for two messages. Store this one too, but without a
              * dedup row. */
             hit = NULL;
-        } else if (hit->reused) {
+        } else if (hit->has_other_payload) {
             result->err = ERR_CLIENT_MSG_NO_REUSED;
             return;
         } else if (hit->found) {
@@ -443,8 +445,8 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
     assert(hit == NULL || !hit->found); /* a retry is never stored again */
 
     /* Cases 2 and 3: the conditions of the part, then the original seq and time. */
-    if (part->mismatch != OK) {
-        result->err = part->mismatch;
+    if (part->condition_err != OK) {
+        result->err = part->condition_err;
         return;
     }
     if (check_original(entry, plan, part, original, position, part->head->last_timestamp_ms) != OK)
@@ -512,7 +514,7 @@ static void store_all(struct msg *msg, struct slot *slot, const struct entry *en
         struct plan_part *planned = &plan->parts[p];
 
         /* The conditions are tested once for each part, because its own messages change the channel. */
-        planned->mismatch = check_conditions(part, planned->head);
+        planned->condition_err = check_conditions(part, planned->head);
         struct head *head = planned->head;
         bool has_new_import_position = false;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
@@ -547,8 +549,8 @@ static bool is_reused_in_command(struct map *seen, struct hash128 id, const stru
 }
 
 /* Predicts, without storing anything, whether all messages of an atomic append would succeed. Sets the error of each
- * one that would not. Blocked users are left to check_blocked_users. */
-static bool check_atomic(const struct entry *entry, const struct append_plan *plan)
+ * one that would not. Blocked users are left to passes_block_check. */
+static bool passes_atomic_checks(const struct entry *entry, const struct append_plan *plan)
 {
     const struct command_append *append = &entry->command->append;
     bool is_valid = true;
@@ -558,11 +560,11 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         const struct head *head = plan->parts[p].head;
-        enum err mismatch = check_conditions(part, head);
+        enum err condition_err = check_conditions(part, head);
         uint64_t last_ms = head->last_timestamp_ms;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct message_body *message = &part->messages[m];
-            const struct dedup_hit *hit = has_client_msg_no(message) ? &plan->hits[position] : NULL;
+            const struct dedup_hit *hit = has_client_msg_no(message) ? &plan->dedup_hits[position] : NULL;
             const struct command_original *original = original_of(part, m);
             struct msg_append_result *result = &plan->results[position];
 
@@ -571,11 +573,11 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
              * result->err itself. If all is well, last_ms becomes the timestamp that the message would get, against
              * which the next one is checked. */
             if (hit != NULL && hit->found)
-                result->err = hit->reused ? ERR_CLIENT_MSG_NO_REUSED : OK;
+                result->err = hit->has_other_payload ? ERR_CLIENT_MSG_NO_REUSED : OK;
             else if (hit != NULL && seen != NULL && is_reused_in_command(seen, hit->id, message))
                 result->err = ERR_CLIENT_MSG_NO_REUSED;
-            else if (mismatch != OK)
-                result->err = mismatch;
+            else if (condition_err != OK)
+                result->err = condition_err;
             else if (check_original(entry, plan, &plan->parts[p], original, position, last_ms) == OK)
                 last_ms = timestamp_for(last_ms, original, entry->command->time_ms);
             is_valid = is_valid && result->err == OK;
@@ -588,13 +590,13 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
 
 /* For an atomic append, which is never an import: sets ERR_USER_BLOCKED for messages of blocked users, and returns
  * false if there is one. Retries are not refused. */
-static bool check_blocked_users(const struct slot *slot, const struct command_append *append,
-                                const struct append_plan *plan)
+static bool passes_block_check(const struct slot *slot, const struct command_append *append,
+                               const struct append_plan *plan)
 {
     bool is_valid = true;
     for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
         for (uint32_t m = 0; m < append->parts[p].messages_count; m++, position++) {
-            bool is_retry = plan->hits != NULL && plan->hits[position].found;
+            bool is_retry = plan->dedup_hits != NULL && plan->dedup_hits[position].found;
             if (!is_retry && user_is_blocked(slot, append->parts[p].messages[m].from_uid)) {
                 plan->results[position].err = ERR_USER_BLOCKED;
                 is_valid = false;
@@ -612,8 +614,8 @@ static void fail_atomic(uint32_t slot, const struct append_plan *plan)
         struct msg_append_result *result = &plan->results[i];
         if (result->err != OK)
             continue;
-        if (plan->hits != NULL && plan->hits[i].found) {
-            const struct dedup_hit *hit = &plan->hits[i];
+        if (plan->dedup_hits != NULL && plan->dedup_hits[i].found) {
+            const struct dedup_hit *hit = &plan->dedup_hits[i];
             set_duplicate(result, slot, hit);
         } else {
             result->err = ERR_BATCH_FAILED;
@@ -626,7 +628,7 @@ static void fail_atomic(uint32_t slot, const struct append_plan *plan)
  * applied, for example because the sender was unblocked in between. */
 static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
-    if (plan->originals == NULL)
+    if (plan->originals_found == NULL)
         return false;
 
     for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
@@ -637,7 +639,8 @@ static bool lacks_payload(const struct slot *slot, const struct command_append *
             /* A withheld payload is not needed if its sender is still blocked, or the import still skips it. */
             if (!original->is_withheld || user_is_blocked(slot, part->messages[m].from_uid))
                 continue;
-            if (!original_is_skipped(slot, planned->head, planned->seq_base, original, &plan->originals[position]))
+            if (!original_is_skipped(slot, planned->head, planned->seq_base, original,
+                                     &plan->originals_found[position]))
                 return true;
         }
     }
@@ -692,7 +695,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     plan.results = arena_zero(arena, plan.messages_count * sizeof(*plan.results));
     plan.parts = arena_zero(&msg->arena, append->parts_count * sizeof(*plan.parts));
     if (plan.client_msg_no_count > 0)
-        plan.hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.hits));
+        plan.dedup_hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.dedup_hits));
 
     users_trim_cache(msg);
     enum err err = look_up_all(msg, slot, append, &plan, why);
@@ -703,14 +706,14 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
      * - The leader has left out a payload that turns out to be needed. ERR_BUSY makes the client send again.
      * - One message of an atomic append would fail. That must be known first, because store_all cannot be undone. */
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
-    plan.tails = plan.originals != NULL ? map_new() : NULL;
+    plan.latest_tails = plan.originals_found != NULL ? map_new() : NULL;
     if (lacks_payload(slot, append, &plan))
         fail_all(&plan, ERR_BUSY);
-    else if (atomic && !(check_atomic(entry, &plan) && check_blocked_users(slot, append, &plan)))
+    else if (atomic && !(passes_atomic_checks(entry, &plan) && passes_block_check(slot, append, &plan)))
         fail_atomic(slot->id, &plan);
     else
         store_all(msg, slot, entry, &plan);
-    map_free(plan.tails, NULL);
+    map_free(plan.latest_tails, NULL);
 
     /* The payloads of refused messages are still in the Raft log, and must not stay there. */
     request_purge_of_unstored(msg, slot->id, entry, &plan);
@@ -729,7 +732,7 @@ enum err append_check(struct msg *reader, struct slot *slot, const struct comman
     plan_init(append, &reader->arena, &plan);
     plan.parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan.parts));
     if (plan.client_msg_no_count > 0)
-        plan.hits = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.hits));
+        plan.dedup_hits = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.dedup_hits));
 
     enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
     return err == OK ? look_up_all(reader, slot, append, &plan, why) : err;

@@ -124,11 +124,11 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
     }
 
     /* A cursor from before a restore is not current: its log indexes have no meaning in this cluster. */
-    bool is_current = exists && item->stated.cluster == stated.cluster;
+    bool has_valid_cursor = exists && item->stated.cluster == stated.cluster;
 
     switch (command->action) {
     case CONSUMER_CREATE:
-        if (is_current) /* the request was repeated */
+        if (has_valid_cursor) /* the request was repeated */
             break;
         if (!exists && is_full(consumers, entry->command))
             return CONSUMER_TOO_MANY;
@@ -141,7 +141,7 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
     case CONSUMER_CONFIRM:
         /* Refuse a cursor from before a restore. Also refuse one from a removed consumer of the same name: that
          * consumer was created at another log index (since_index). */
-        if (!is_current || item->since_index != command->since_index)
+        if (!has_valid_cursor || item->since_index != command->since_index)
             return CONSUMER_OTHER_CURSOR;
         move_cursor(&item->stated, &stated, arena);
         item->stated.owner = stated.owner; /* a consumer without an owner gets one */

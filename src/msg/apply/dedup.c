@@ -34,7 +34,7 @@
 /* A dedup row that is only in the open batch, with the hash of its message's payload. */
 struct fresh_dedup {
     struct row_dedup row;
-    struct hash128 payload;
+    struct hash128 payload_hash;
 };
 
 /* Returns the hash by which the payload of a retry is compared with the first one. For a message in the open batch,
@@ -45,7 +45,7 @@ static struct hash128 payload_hash(struct bytes payload)
     return hash128_of(payload, MSG_KEY_REQUEST);
 }
 
-void dedup_find_fresh(const struct msg *msg, const struct message_body *message, struct dedup_hit *hit)
+void dedup_find_in_batch(const struct msg *msg, const struct message_body *message, struct dedup_hit *hit)
 {
     const struct fresh_dedup *fresh =
         msg->fresh == NULL ? NULL : map_find(msg->fresh, bytes_of(&hit->id, sizeof(hit->id)));
@@ -54,7 +54,7 @@ void dedup_find_fresh(const struct msg *msg, const struct message_body *message,
 
     hit->found = true;
     hit->row = fresh->row;
-    hit->reused = !hash128_is_equal(fresh->payload, payload_hash(message->payload));
+    hit->has_other_payload = !hash128_is_equal(fresh->payload_hash, payload_hash(message->payload));
 }
 
 /* Adds a dedup row to the newest generation, and updates the digest and the caches of ids. */
@@ -136,7 +136,7 @@ static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_
 }
 
 /* Sets hit->deleted if the message of the dedup row was deleted. */
-static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hit *hit, struct why *why)
+static enum err look_up_whether_deleted(struct msg *msg, struct head *head, struct dedup_hit *hit, struct why *why)
 {
     assert(hit->found);
 
@@ -158,7 +158,7 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
 }
 
 /* Compares the payload of a possible retry with that of the first message. Sets hit->edited if that message was edited,
- * and otherwise hit->reused if the payloads differ: the sender has reused the client_msg_no. The first message must be
+ * and otherwise hit->has_other_payload if the payloads differ: the sender has reused the client_msg_no. The first message must be
  * in the store, and not deleted. */
 static enum err compare_payload(struct msg *msg, const struct head *head, struct bytes payload, struct dedup_hit *hit,
                                 struct why *why)
@@ -174,7 +174,7 @@ static enum err compare_payload(struct msg *msg, const struct head *head, struct
                        "cannot read the message of a dedup row of slot %u", head->slot);
 
     hit->edited = first.edit.log_index != 0;
-    hit->reused = !hit->edited && !hash128_is_equal(payload_hash(first.body.payload), payload_hash(payload));
+    hit->has_other_payload = !hit->edited && !hash128_is_equal(payload_hash(first.body.payload), payload_hash(payload));
     return OK;
 }
 
@@ -182,7 +182,7 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
                     struct dedup_hit *ret, struct why *why)
 {
     *ret = (struct dedup_hit){.id = row_dedup_id(head->channel, message->from_uid, message->client_msg_no)};
-    dedup_find_fresh(msg, message, ret);
+    dedup_find_in_batch(msg, message, ret);
     if (ret->found)
         /* The row is in the open batch, so its message is unchanged: a delete or an edit would have written the batch
          * first. */
@@ -196,7 +196,7 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
      * may have been forgotten since the first request, which moves its dedup rows to a key without the name. */
     enum err err = find_stored(msg, slot, head->channel, ret, why);
     if (err == OK && ret->found)
-        err = find_deleted(msg, head, ret, why);
+        err = look_up_whether_deleted(msg, head, ret, why);
     else if (err == OK)
         err = find_forgotten(msg, slot, ret, why);
     /* If the first message still exists, a true retry must have the same payload. */

@@ -158,9 +158,9 @@ static bool has_memory(const struct msg *msg, uint64_t bytes)
     return msg->ids_bytes + bytes <= msg->heads_max_bytes / 4;
 }
 
-/* The slot's newest set needs more_bytes to grow to cells_count cells. Returns whether that memory is available. If it
+/* The slot's newest set needs more_bytes to grow to grown_cells cells. Returns whether that memory is available. If it
  * is short, first tries to shrink another set, so that old generations cannot keep all memory. */
-static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_count, uint64_t more_bytes)
+static bool try_make_room(struct msg *msg, struct slot *slot, uint64_t grown_cells, uint64_t more_bytes)
 {
     if (has_memory(msg, more_bytes))
         return true;
@@ -174,7 +174,7 @@ static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_co
     }
 
     /* Turn the largest set into a Bloom filter of half its size, unless that leaves it smaller than the growing set. */
-    if (largest != NULL && (*largest)->cells_count / 2 >= cells_count)
+    if (largest != NULL && (*largest)->cells_count / 2 >= grown_cells)
         *largest = ids_rebuild(msg, *largest, (*largest)->cells_count / 2, /* is_filter */ true);
     return has_memory(msg, more_bytes);
 }
@@ -187,13 +187,13 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
         /* Create the set only with the generation's first row: a later one would lack ids, and so hide retries. A
          * generation can do without a set; its lookups then read the store. */
         bool is_first = slot->state.generations[newest].rows == 0;
-        if (!is_first || !reclaim_memory(msg, slot, CELLS_MIN, size_of_set(CELLS_MIN)))
+        if (!is_first || !try_make_room(msg, slot, CELLS_MIN, size_of_set(CELLS_MIN)))
             return;
         ids = ids_new(msg, CELLS_MIN, /* is_filter */ false);
     } else if (!ids->is_filter && ids->count >= ids->cells_count / 4 * 3) {
         /* The table is three quarters full. Double it or, without the memory for that, turn it into a filter. */
         uint64_t cells_count = ids->cells_count;
-        if (reclaim_memory(msg, slot, 2 * cells_count, cells_count * sizeof(uint32_t)))
+        if (try_make_room(msg, slot, 2 * cells_count, cells_count * sizeof(uint32_t)))
             ids = ids_rebuild(msg, ids, 2 * cells_count, /* is_filter */ false);
         else
             ids = ids_rebuild(msg, ids, cells_count, /* is_filter */ true);

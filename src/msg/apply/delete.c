@@ -50,10 +50,10 @@ enum {
 
 enum outcome {
     DELETE_BEYOND_LAST, /* refused: a range ends after the last seq, and the command has no COMMAND_CLAMP */
-    DELETE_NOTHING,     /* it asks for no seq up to the last one, or it is outdated (is_outdated) */
+    DELETE_IGNORED,     /* it asks for no seq up to the last one, or it is outdated (is_outdated) */
     DELETE_REDUNDANT,   /* all seqs were deleted before, and no new record is needed; nothing is written */
     DELETE_NOTED,       /* all seqs were deleted before; only a note is written */
-    DELETE_LOGGED,      /* the changes and a record are written */
+    DELETE_EXECUTED,    /* the changes and a record are written */
     DELETE_OUTCOMES
 };
 
@@ -63,10 +63,10 @@ static const struct {
     bool has_counts; /* the result has the ranges, and the numbers of their messages */
 } outcomes[DELETE_OUTCOMES] = {
     [DELETE_BEYOND_LAST] = {ERR_END_BEYOND_LAST, false},
-    [DELETE_NOTHING] = {OK, false},
+    [DELETE_IGNORED] = {OK, false},
     [DELETE_REDUNDANT] = {OK, true},
     [DELETE_NOTED] = {OK, true},
-    [DELETE_LOGGED] = {OK, true},
+    [DELETE_EXECUTED] = {OK, true},
 };
 
 /* The changes of one delete. All arrays are ascending, and in msg->arena. */
@@ -80,10 +80,10 @@ struct removal {
     uint32_t merged_count;
 
     /* The stored deleted ranges that `merged` replaces. */
-    uint64_t *old_starts;
-    uint32_t old_count, old_capacity;
-    struct hash128 old_rows_hash; /* the sum of their row_deleted_hash */
-    struct totals old_totals;     /* size and hash of the messages that those ranges once held */
+    uint64_t *replaced_starts;
+    uint32_t replaced_count, replaced_capacity;
+    struct hash128 replaced_rows_hash; /* the sum of their row_deleted_hash */
+    struct totals replaced_totals;     /* size and hash of the messages that those ranges once held */
 
     struct edits edits;
     uint64_t deleted_count, already_deleted, deleted_bytes;
@@ -191,7 +191,7 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
     /* A damaged row must not prevent the delete. The next message gives the same totals, if its own size and hash are
      * subtracted. The flag tells the node of the damage. */
     if (err == ERR_CORRUPT && totals_from_next(msg, head, seq, ret) == OK) {
-        msg->has_passed_damage = true;
+        msg->has_bypassed_damaged_row = true;
         return OK;
     }
 
@@ -203,7 +203,7 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
 
 /* Sets the two running totals that a new deleted range stores: for the range 5-9, those at the seqs 4 and 9. Where the
  * range was merged with an older one, that edge has its totals already. The others are read from message rows. */
-static enum err read_edges(struct msg *msg, const struct head *head, struct merge *merge, struct why *why)
+static enum err read_edge_totals(struct msg *msg, const struct head *head, struct merge *merge, struct why *why)
 {
     struct row_deleted *range = &merge->row;
     struct row_message row;
@@ -235,13 +235,14 @@ static enum err read_edges(struct msg *msg, const struct head *head, struct merg
 static void plan_to_replace(struct msg *msg, const struct head *head, const struct row_deleted *old,
                             struct removal *removal)
 {
-    if (removal->old_count == removal->old_capacity)
-        removal->old_starts = arena_grow(&msg->arena, removal->old_starts, removal->old_count, &removal->old_capacity,
-                                         sizeof(*removal->old_starts));
-    removal->old_starts[removal->old_count++] = old->start;
+    if (removal->replaced_count == removal->replaced_capacity)
+        removal->replaced_starts = arena_grow(&msg->arena, removal->replaced_starts, removal->replaced_count,
+                                              &removal->replaced_capacity, sizeof(*removal->replaced_starts));
+    removal->replaced_starts[removal->replaced_count++] = old->start;
 
-    removal->old_rows_hash = hash128_add(removal->old_rows_hash, row_deleted_hash(head->slot, head->channel, old));
-    add_totals(&removal->old_totals, old);
+    removal->replaced_rows_hash =
+        hash128_add(removal->replaced_rows_hash, row_deleted_hash(head->slot, head->channel, old));
+    add_totals(&removal->replaced_totals, old);
 }
 
 /* Extends a new deleted range over a neighbour, which overlaps or touches it. An edge that comes from the neighbour
@@ -277,17 +278,17 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     /* `merge` is the new deleted range; absorb widens it to include a neighbour. One neighbour may not be stored yet:
      * the previous range that this command has planned. If that overlaps or touches *range, take it out of the plan and
      * absorb it. */
-    uint64_t previous_end = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
+    uint64_t planned_end = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
     uint64_t already_deleted = 0;
-    if (removal->merged_count > 0 && previous_end + 1 >= range->start)
+    if (removal->merged_count > 0 && planned_end + 1 >= range->start)
         absorb(&merge, &removal->merged[--removal->merged_count]);
 
     /* Absorb each stored deleted range that overlaps or touches *range. */
     bool has_old = deleted_ranges_advance_to(stored, range->start - 1);
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
-        /* The previous planned range has already absorbed the stored ranges up to previous_end. */
-        if (old->start > previous_end) {
+        /* The previous planned range has already absorbed the stored ranges up to planned_end. */
+        if (old->start > planned_end) {
             /* If the work limit is reached, cut *range off at the end of `old`. A later command deletes the rest. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
@@ -302,7 +303,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     }
 
     /* Read the running totals at both edges of the new range, and add it to the plan. */
-    enum err err = read_edges(msg, head, &merge, why);
+    enum err err = read_edge_totals(msg, head, &merge, why);
     removal->already_deleted += already_deleted;
     removal->deleted_count += range->end - range->start + 1 - already_deleted;
     removal->merged[removal->merged_count++] = merge.row;
@@ -406,14 +407,14 @@ static struct row_delete_record record_of(const struct head *head, const struct 
 
 /* Keeps a repeated request from filling the delete log with notes. Sets *ret to true if `note` need not be written,
  * because the log already has an equal one. */
-static enum err is_noted_already(struct msg *msg, const struct head *head, const struct row_delete_record *note,
-                                 bool *ret, struct why *why)
+static enum err find_equal_note(struct msg *msg, const struct head *head, const struct row_delete_record *note,
+                                bool *ret_is_found, struct why *why)
 {
     /* Two kinds of note are always written:
      * - That of an erasure, because each erasure gets its own purge.
      * - That of a request that has already written a record (previous_index). The records of one request form a chain,
      *   which must have no gap. */
-    *ret = false;
+    *ret_is_found = false;
     if (note->origin.erases || note->origin.previous_index != 0)
         return OK;
 
@@ -425,11 +426,11 @@ static enum err is_noted_already(struct msg *msg, const struct head *head, const
      * do. A note with a demand (its last_seq is not 0) covers the messages that were gone when it was written, so it
      * must not be older than the channel's last delete. Every delete updates head->row.log_index, so start there. */
     uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
-    err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret);
+    err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret_is_found);
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
 }
 
-/* Decides what a planned delete writes: its changes and a record (DELETE_LOGGED), only a note (DELETE_NOTED), or
+/* Decides what a planned delete writes: its changes and a record (DELETE_EXECUTED), only a note (DELETE_NOTED), or
  * nothing (DELETE_REDUNDANT). `record` is the record that it would write. */
 static enum err choose_outcome(struct msg *msg, const struct head *head, const struct row_delete_record *record,
                                enum outcome *ret, struct why *why)
@@ -440,13 +441,13 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
          * still be in the files. */
         bool is_expiry = !delete_is_requested(&record->origin) && !record->origin.erases;
         bool needs_no_record = record->ranges_count == 0 || (is_expiry && record->deleted_count == 0);
-        *ret = needs_no_record ? DELETE_REDUNDANT : DELETE_LOGGED;
+        *ret = needs_no_record ? DELETE_REDUNDANT : DELETE_EXECUTED;
         return OK;
     }
 
     /* A client's request has found its messages gone. It leaves a note, unless it has left one before. */
     bool is_noted;
-    enum err err = is_noted_already(msg, head, record, &is_noted, why);
+    enum err err = find_equal_note(msg, head, record, &is_noted, why);
     *ret = is_noted ? DELETE_REDUNDANT : DELETE_NOTED;
     return err;
 }
@@ -475,17 +476,17 @@ static void remove_replaced_ranges(struct msg *msg, const struct slot *slot, con
         assert_in_tests(i == 0 || removal->merged[i - 1].end < removal->merged[i].start);
         assert_in_tests(removal->merged[i].end <= head->last_seq);
         uint32_t first_old = next_old;
-        while (next_old < removal->old_count && removal->old_starts[next_old] <= removal->merged[i].end)
+        while (next_old < removal->replaced_count && removal->replaced_starts[next_old] <= removal->merged[i].end)
             next_old++;
         if (next_old > first_old)
-            store_remove_deleted(msg->batch, slot->id, head->channel, &removal->old_starts[first_old],
+            store_remove_deleted(msg->batch, slot->id, head->channel, &removal->replaced_starts[first_old],
                                  next_old - first_old);
     }
-    assert_in_tests(next_old == removal->old_count); /* each range that leaves the digest also leaves the store */
+    assert_in_tests(next_old == removal->replaced_count); /* each range that leaves the digest also leaves the store */
 }
 
 /* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
-static void put_merged(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
+static void put_deleted_ranges(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
 {
     remove_replaced_ranges(msg, slot, head, removal); /* first, because a new range may have the key of an old one */
 
@@ -499,9 +500,9 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
 
     /* The old deleted ranges leave the digest. So do the messages that are deleted now: all that the new ranges cover,
      * minus what the old ones covered. */
-    slot_digest_sub(slot, removal->old_rows_hash);
-    slot_digest_sub(slot, hash128_sub(merged_totals.digest, removal->old_totals.digest));
-    removal->deleted_bytes = merged_totals.bytes - removal->old_totals.bytes;
+    slot_digest_sub(slot, removal->replaced_rows_hash);
+    slot_digest_sub(slot, hash128_sub(merged_totals.digest, removal->replaced_totals.digest));
+    removal->deleted_bytes = merged_totals.bytes - removal->replaced_totals.bytes;
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
 
@@ -537,12 +538,12 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
     assert(removal->deleted_count == 0 || removal->live_count > 0);
     assert_in_tests(are_live_ranges_covered(removal));
 
-    put_merged(msg, slot, head, removal);
+    put_deleted_ranges(msg, slot, head, removal);
 
-    /* put_merged has counted each message with the size and hash that it had when it was sent. Correct both for the
+    /* put_deleted_ranges has counted each message with the size and hash that it had when it was sent. Correct both for the
      * messages that were edited since. */
     uint64_t last_deleted_seq = removal->ranges[removal->ranges_count - 1].end;
-    removal->deleted_bytes += edits_remove(msg, slot, head, &removal->edits, last_deleted_seq);
+    removal->deleted_bytes += edits_apply_delete(msg, slot, head, &removal->edits, last_deleted_seq);
 
     for (uint32_t i = 0; i < removal->live_count; i++)
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
@@ -570,7 +571,7 @@ static void set_result(const struct entry *entry, const struct head *head, const
 
     struct msg_delete_result *ret = &entry->result->deleted;
     ret->err = outcomes[outcome].err;
-    ret->logged = outcome == DELETE_LOGGED || outcome == DELETE_NOTED;
+    ret->logged = outcome == DELETE_EXECUTED || outcome == DELETE_NOTED;
     ret->first_seq = head_first_seq(head);
     ret->last_seq = head->last_seq;
     ret->deleted_at_ms = entry->command->time_ms;
@@ -643,7 +644,7 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     /* Decide what to do. A range that ends after the last seq is refused, unless the command allows cutting it. The
      * command is ignored if the channel never had any of its seqs, or if it is an automatic delete whose reason is
      * gone. */
-    enum outcome outcome = DELETE_NOTHING;
+    enum outcome outcome = DELETE_IGNORED;
     if (is_beyond_last(head, command)) {
         outcome = DELETE_BEYOND_LAST;
     } else if (concerns_used_seqs(head, command, &removal) && !is_outdated(slot, head, command)) {
@@ -656,9 +657,9 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     }
 
     /* A real delete changes the channel and writes a record. A note is a record alone. */
-    if (outcome == DELETE_LOGGED)
+    if (outcome == DELETE_EXECUTED)
         write_changes(msg, slot, head, entry, &removal);
-    if (outcome == DELETE_LOGGED || outcome == DELETE_NOTED)
+    if (outcome == DELETE_EXECUTED || outcome == DELETE_NOTED)
         write_record(msg, slot, head, entry, &removal);
     set_result(entry, head, &removal, outcome);
     return OK;
@@ -677,18 +678,18 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
         err = forget_find(reader->store, reader->snapshot, slot->id, head->channel,
                           /* unused result */ &(struct forgotten){0}, why);
     if (err == OK && !is_beyond_last(head, command) && concerns_used_seqs(head, command, &removal))
-        err = plan_delete(reader, head, command, &removal, /* unused result */ &(enum outcome){DELETE_NOTHING}, why);
+        err = plan_delete(reader, head, command, &removal, /* unused result */ &(enum outcome){DELETE_IGNORED}, why);
 
     /* read_totals sets this flag when it works around a damaged row, to report that an entry was applied in spite of
      * damage. A dry run applies nothing, so clear it. */
-    reader->has_passed_damage = false;
+    reader->has_bypassed_damaged_row = false;
     return err;
 }
 
 bool msg_take_damage_flag(struct msg *msg)
 {
-    bool ret = msg->has_passed_damage;
-    msg->has_passed_damage = false;
+    bool ret = msg->has_bypassed_damaged_row;
+    msg->has_bypassed_damaged_row = false;
     return ret;
 }
 
@@ -708,7 +709,7 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
         *tail = (struct row_deleted){.start = hole.start, .before_start = head->totals, .at_end = head->totals};
     tail->end = end;
     head->last_seq = end;
-    put_merged(msg, slot, head, &removal);
+    put_deleted_ranges(msg, slot, head, &removal);
 
     /* To mark the seqs as skipped, add them to a list in the channel row. If that list is full, they count as deleted.
      * skipped_add allocates a new list. */

@@ -76,7 +76,7 @@ static enum err check_duplicate_was_erasure(struct msg *msg, uint32_t slot, stru
 
 /* Whether `edit` is a retry of the message's last edit: that edit has replaced the expected version with the same
  * payload. */
-static bool is_last_edit(const struct row_message *row, const struct command_edit *edit)
+static bool repeats_last_edit(const struct row_message *row, const struct command_edit *edit)
 {
     if (row->edit.log_index == 0 || message_version(&row->body) != edit->expected_version + 1)
         return false;
@@ -114,7 +114,7 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
 
     const struct message_body *body = &ret->row.body;
     ret->result = (struct msg_edit_result){.version = message_version(body), .edited_ms = body->edited_ms};
-    if (!is_last_edit(&ret->row, edit))
+    if (!repeats_last_edit(&ret->row, edit))
         return OK;
 
     /* The message's last edit made the same change, so this is a retry. It gets the result of that edit. */
@@ -161,19 +161,19 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     row.edit.log_index = entry->index;
 
     /* row.totals stay as they are, because later rows build on them. The differences go into the excess instead. */
-    uint64_t more_bytes = (uint64_t)edit->payload.len - old->body.payload.len;
-    struct hash128 change = hash128_sub(row_message_hash(slot->id, head->channel, edit->seq, &row),
-                                        row_message_hash(slot->id, head->channel, edit->seq, old));
-    row.edit.excess.bytes += more_bytes;
-    row.edit.excess.digest = hash128_add(row.edit.excess.digest, change);
+    uint64_t size_change = (uint64_t)edit->payload.len - old->body.payload.len;
+    struct hash128 hash_change = hash128_sub(row_message_hash(slot->id, head->channel, edit->seq, &row),
+                                             row_message_hash(slot->id, head->channel, edit->seq, old));
+    row.edit.excess.bytes += size_change;
+    row.edit.excess.digest = hash128_add(row.edit.excess.digest, hash_change);
 
     store_put_message(msg->batch, slot->id, head->channel, edit->seq, &row);
     store_put_edit(msg->batch, slot->id, head->channel, edit->seq, &row.edit);
-    slot_digest_add(slot, change);
+    slot_digest_add(slot, hash_change);
 
     /* The size of a channel is totals.bytes - deleted_bytes, and the totals must not change. So a payload that grows by
-     * 10 bytes lowers deleted_bytes by 10. It and more_bytes may wrap below 0; the size is still right. */
-    head->row.deleted_bytes -= more_bytes;
+     * 10 bytes lowers deleted_bytes by 10. It and size_change may wrap below 0; the size is still right. */
+    head->row.deleted_bytes -= size_change;
     if (old->edit.log_index == 0) /* the first edit of this message */
         head->row.edited_count++;
     /* The old payload counts as deleted, so count a delete, and note that it is in the open batch. */
@@ -258,8 +258,9 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
  * lie in the ranges of the delete. Finishes at least one range, and advances *next_range past the finished ones.
  *
  * When *edits has count_max messages, shortens the delete (`ranges` and *ranges_count) to end at the last of them. */
-static enum err add_edits(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
-                          uint32_t *next_range, uint32_t count_max, struct edits *edits)
+static enum err seek_and_list_edits(struct msg *msg, const struct head *head, struct range *ranges,
+                                    uint32_t *ranges_count, uint32_t *next_range, uint32_t count_max,
+                                    struct edits *edits)
 {
     struct store_iter *iter = store_iter_edits(msg->store, msg->snapshot, head->slot, head->channel,
                                                ranges[*next_range].start, ranges[*ranges_count - 1].end);
@@ -297,7 +298,7 @@ enum err edits_find(struct msg *msg, const struct head *head, struct range *rang
     enum { STEPS_OF_SEEK = 5 }; /* a seek counts as much as listing this many messages */
     enum err err = OK;
 
-    /* Each call of add_edits seeks once in the index of edited messages, and moves next_range past at least one range.
+    /* Each call of seek_and_list_edits seeks once in the index of edited messages, and moves next_range past at least one range.
      * After seeks_max calls, drop the remaining ranges from this delete. The test of next_range matters only if
      * seeks_max is 0: the delete must not lose all its ranges. */
     uint32_t seeks_max = steps_max / STEPS_OF_SEEK, next_range = 0;
@@ -307,15 +308,15 @@ enum err edits_find(struct msg *msg, const struct head *head, struct range *rang
             *ranges_count = next_range;
             break;
         }
-        err = add_edits(msg, head, ranges, ranges_count, &next_range, /* count_max */ steps_max, ret);
+        err = seek_and_list_edits(msg, head, ranges, ranges_count, &next_range, /* count_max */ steps_max, ret);
     }
 
     assert(*ranges_count > 0); /* a delete always makes progress */
     return err == OK ? OK : why_set(why, err, "cannot read the index of edited messages of slot %u", head->slot);
 }
 
-uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
-                      uint64_t last_seq)
+uint64_t edits_apply_delete(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
+                            uint64_t last_seq)
 {
     uint64_t excess_bytes = 0;
     for (uint32_t i = 0; i < edits->count && edits->items[i].seq <= last_seq; i++) {

@@ -28,8 +28,8 @@ enum { DUE_NOW = 0 }; /* a due_ms that is always in the past */
 
 /* ---- notifications for the leader -------------------------------------------------------------- */
 /* The notifications of one written batch. */
-struct due_notes {
-    struct due_notes *next;
+struct notifications {
+    struct notifications *next;
     struct buf encoded;
 };
 
@@ -45,37 +45,40 @@ static void encode_or_decode_notification(struct codec *codec, uint32_t *slot, s
 /* Adds a notification to those of the open batch. */
 static void notify(struct msg *msg, uint32_t slot, struct msg_due due)
 {
-    struct codec codec = codec_writer(&msg->open_notes);
+    struct codec codec = codec_writer(&msg->batch_notifications);
     encode_or_decode_notification(&codec, &slot, &due);
 }
 
 void expiry_publish(struct msg *msg)
 {
-    /* keeps_notes is false until the scheduler first asks for notifications. Until then they would only pile up. */
-    if (msg->open_notes.len == 0 || !atomic_load(&msg->keeps_notes)) {
-        buf_clear(&msg->open_notes);
+    /* has_scheduler is false until the scheduler first asks for notifications. Until then they would only pile up. */
+    if (msg->batch_notifications.len == 0 || !atomic_load(&msg->has_scheduler)) {
+        buf_clear(&msg->batch_notifications);
         return;
     }
 
     /* Push the notifications onto a lock-free list, which msg_take_due empties from another thread. */
-    struct due_notes *notes = alloc(sizeof(*notes));
-    *notes = (struct due_notes){.next = atomic_load(&msg->notes), .encoded = msg->open_notes};
-    msg->open_notes = BUF_INIT;
-    while (!atomic_compare_exchange_weak(&msg->notes, &notes->next, notes))
+    struct notifications *batch = alloc(sizeof(*batch));
+    *batch =
+        (struct notifications){.next = atomic_load(&msg->published_notifications), .encoded = msg->batch_notifications};
+    msg->batch_notifications = BUF_INIT;
+    while (!atomic_compare_exchange_weak(&msg->published_notifications, &batch->next, batch))
         continue;
 }
 
 void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
 {
     /* Tell the apply thread to keep notifications from now on, because someone takes them. */
-    if (!atomic_load(&msg->keeps_notes))
-        atomic_store(&msg->keeps_notes, true);
+    if (!atomic_load(&msg->has_scheduler))
+        atomic_store(&msg->has_scheduler, true);
 
     /* Take the whole list, which has one element for each written batch. The load avoids the more expensive exchange if
      * the list is empty. */
-    struct due_notes *next = atomic_load(&msg->notes) == NULL ? NULL : atomic_exchange(&msg->notes, NULL);
-    for (struct due_notes *notes = next; notes != NULL; notes = next) {
-        struct codec codec = codec_reader(buf_bytes(&notes->encoded), /* arena */ NULL);
+    struct notifications *next = atomic_load(&msg->published_notifications) == NULL
+                                     ? NULL
+                                     : atomic_exchange(&msg->published_notifications, NULL);
+    for (struct notifications *batch = next; batch != NULL; batch = next) {
+        struct codec codec = codec_reader(buf_bytes(&batch->encoded), /* arena */ NULL);
         while (on_due != NULL && reader_left(&codec.in) > 0) {
             struct msg_due due;
             uint32_t slot;
@@ -84,16 +87,16 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
             on_due(arg, slot, &due);
         }
 
-        next = notes->next;
-        buf_done(&notes->encoded);
-        free(notes);
+        next = batch->next;
+        buf_done(&batch->encoded);
+        free(batch);
     }
 }
 
 void expiry_done(struct msg *msg)
 {
     msg_take_due(msg, /* on_due */ NULL, NULL); /* frees the notifications that no one has taken */
-    buf_done(&msg->open_notes);
+    buf_done(&msg->batch_notifications);
 }
 
 struct retention own_limits(const struct row_channel *row)
@@ -251,7 +254,8 @@ void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
         entry->result->has_set_rules = is_accepted;
 }
 
-enum err drop_ttls_load(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop, struct why *why)
+enum err drop_ttls_cache_heads(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop,
+                               struct why *why)
 {
     struct head *head;
     enum err err = OK;
@@ -266,7 +270,7 @@ enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry 
 
     /* The removal needs no heads. They are loaded for msg_apply, which afterwards asks the cache whether the command
      * has named a channel that no longer exists. */
-    enum err err = drop_ttls_load(msg, slot, drop, why);
+    enum err err = drop_ttls_cache_heads(msg, slot, drop, why);
     for (uint32_t i = 0; err == OK && i < drop->count; i++)
         store_remove_ttl(msg->batch, slot->id, drop->rows[i].channel, drop->rows[i].expires_ms, drop->rows[i].seq);
     return err;

@@ -19,8 +19,8 @@ void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 MUST_USE enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Brings the heads of the command's channels into the cache. After the command, msg_apply asks the cache whether these
  * channels still exist, because the name of one that is gone must be purged from the files. */
-MUST_USE enum err drop_ttls_load(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop,
-                                 struct why *why);
+MUST_USE enum err drop_ttls_cache_heads(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop,
+                                        struct why *why);
 
 /* Returns the retention limits that the channel row itself stores. */
 struct retention own_limits(const struct row_channel *row);

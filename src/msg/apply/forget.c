@@ -83,7 +83,7 @@ static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pse
 
 /* Stores the channel's last seq under its pseudonym, so that a new channel with this name begins after it. An erasure
  * also seals all seqs up to it. If the name was forgotten before and has used no seq since, its row stays as it is. */
-static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
+static enum err save_last_seq(const struct forget *forget, uint64_t seq)
 {
     struct pseudonym pseudonym_buffer;
     struct channel pseudonym = pseudonym_of(forget->channel, forget->name_key, &pseudonym_buffer);
@@ -303,7 +303,7 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     slot->state.channels--;
 
     enum err err = remove_ttls(forget);
-    return err == OK ? keep_last_seq(forget, head->last_seq) : err;
+    return err == OK ? save_last_seq(forget, head->last_seq) : err;
 }
 
 /* Removes the name from as many rows as one command may change. Sets *ret_is_gone if it has removed the channel row. */
@@ -334,7 +334,7 @@ static enum err remove_name_from_rows(struct forget *forget, const struct head *
 }
 
 /* Adds the delete record that says that the channel is gone. */
-static void put_last_record(const struct forget *forget, const struct head *head, const struct entry *entry)
+static void put_channel_gone_record(const struct forget *forget, const struct head *head, const struct entry *entry)
 {
     struct range all = {1, MAX(head->last_seq, 1)}; /* a record has at least one range */
     struct row_delete_record record = {.log_index = entry->index,
@@ -401,7 +401,7 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
      * FORGET. The row keeps its old log index, so that the next FORGET does not count as outdated. */
     head->row.forgotten = forget.progress;
     if (is_gone)
-        put_last_record(&forget, head, entry);
+        put_channel_gone_record(&forget, head, entry);
     else
         head_put_row(msg, slot, head, head->row.log_index);
 

@@ -85,7 +85,7 @@ bool head_is_changed_in_batch(const struct msg *msg, const struct head *head)
     return head->batch_no == msg->batch_no;
 }
 
-void head_touch(struct msg *msg, struct head *head)
+void head_mark_changed_in_batch(struct msg *msg, struct head *head)
 {
     head->batch_no = msg->batch_no;
 }
@@ -307,7 +307,7 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
     head->row_hash = row_channel_hash(slot->id, head->channel, &head->row);
     slot_digest_add(slot, head->row_hash);
     store_put_channel(msg->batch, slot->id, head->channel, &head->row);
-    head_touch(msg, head);
+    head_mark_changed_in_batch(msg, head);
 }
 
 void head_uncache(struct msg *msg, struct head *head)

@@ -83,7 +83,7 @@ static enum err check_command(struct msg *reader, uint32_t slot_id, const struct
     case COMMAND_RAISE_FLOOR:
         return check_floor(reader, slot_id, &command->raise_floor, why);
     case COMMAND_DROP_TTLS:
-        return drop_ttls_load(reader, &slot, &command->drop_ttls, why);
+        return drop_ttls_cache_heads(reader, &slot, &command->drop_ttls, why);
     case COMMAND_DROP_SENDERS:
         return drop_senders_check(reader, &slot, &command->drop_senders, why);
     case COMMAND_DEDUP_GENERATION:

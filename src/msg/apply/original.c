@@ -58,7 +58,7 @@ bool original_is_new(const struct command_original *original, const struct dedup
 {
     /* With only an import position, another payload under the same client_msg_no is another message. */
     if (original->seq == 0)
-        return original->import_position.count != 0 && hit->reused;
+        return original->import_position.count != 0 && hit->has_other_payload;
 
     /* A message with a new original seq is new: its source has used the client_msg_no twice. But if the first message
      * is deleted or edited, only a later timestamp shows that this is not the old text again. */

@@ -146,13 +146,15 @@ struct msg {
     struct arena fresh_arena; /* owned; cleared with the open batch */
     struct arena arena;       /* owned; cleared before each entry */
     struct store_value value; /* owned; the row that was read last */
-    bool has_passed_damage; /* an entry was applied in spite of a damaged row; msg_take_damage_flag clears this flag */
+    bool
+        has_bypassed_damaged_row; /* an entry was applied in spite of a damaged row; msg_take_damage_flag clears this flag */
 
     /* expiry.c */
-    struct intern_pool rule_sets;    /* the rules and holds of the slots, which are usually the same in all */
-    struct buf open_notes;           /* owned; notifications for msg_take_due from the open batch */
-    struct due_notes *_Atomic notes; /* owned; notifications from batches that were written. Thread: any */
-    atomic_bool keeps_notes;         /* msg_take_due was called; until then, notifications are dropped */
+    struct intern_pool rule_sets;   /* the rules and holds of the slots, which are usually the same in all */
+    struct buf batch_notifications; /* owned; notifications for msg_take_due from the open batch */
+    struct notifications
+        *_Atomic published_notifications; /* owned; notifications from batches that were written. Thread: any */
+    atomic_bool has_scheduler;            /* msg_take_due was called; until then, notifications are dropped */
 
     /* ahead.c */
     struct hash128 *absent; /* owned; cache of the ids of dedup rows and user rows that do not exist; may be NULL */
@@ -258,7 +260,7 @@ struct head_version {
 bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version, struct buf *space,
                struct row_channel *ret_row, struct found_message *ret_last);
 /* Records that the open batch changes rows of the channel. */
-void head_touch(struct msg *msg, struct head *head);
+void head_mark_changed_in_batch(struct msg *msg, struct head *head);
 /* Whether the open batch changes rows of the channel, so that a read from the store could be out of date. */
 bool head_is_changed_in_batch(const struct msg *msg, const struct head *head);
 /* Writes the channel row with the current values of head, and updates the digest. Creates the channel if it does not
@@ -291,8 +293,9 @@ struct dedup_hit {
     bool found;
     struct row_dedup row;
     bool deleted; /* its message was deleted */
-    bool reused;  /* its message has another payload. Never set with `deleted`: no payload is left to compare */
-    bool edited;  /* its message was edited. Never set with `reused`: the first payload is gone */
+    bool
+        has_other_payload; /* its message has another payload. Never set with `deleted`: no payload is left to compare */
+    bool edited;           /* its message was edited. Never set with `has_other_payload`: the first payload is gone */
 };
 /* A message whose client_msg_no has a dedup row (`hit`) is normally a retry. But the source of an import may have used
  * one client_msg_no for two messages. Returns whether this is such a second message. In original.c. */
@@ -302,7 +305,7 @@ bool original_is_new(const struct command_original *original, const struct dedup
 MUST_USE enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const struct message_body *message,
                              struct dedup_hit *ret, struct why *why);
 /* Searches only the open batch. dedup_find must have set hit->id. */
-void dedup_find_fresh(const struct msg *msg, const struct message_body *message, struct dedup_hit *hit);
+void dedup_find_in_batch(const struct msg *msg, const struct message_body *message, struct dedup_hit *hit);
 /* Adds to the open batch the dedup row of a message that was just stored with this payload. */
 void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
                const struct row_dedup *row);
@@ -405,7 +408,7 @@ struct edits {
     } *items; /* in msg->arena; ascending */
     uint32_t count, capacity;
 };
-/* Lists in *ret the edited messages in the ranges of a delete, which must subtract their excess (edits_remove).
+/* Lists in *ret the edited messages in the ranges of a delete, which must subtract their excess (edits_apply_delete).
  * steps_max limits the work: both the messages listed and the seeks in the store. At the limit, this function shortens
  * the delete, by lowering *ranges_count and perhaps the end of the last range. A later command deletes the rest. */
 MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
@@ -413,8 +416,8 @@ MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct ra
 /* Completes a delete for its edited messages up to last_seq. The delete has subtracted only their first versions from
  * the digest and the channel's size. This subtracts their excess too, and removes them from the index of edited
  * messages. Returns the excess in bytes, which wraps around if the edits had shortened the messages. */
-uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
-                      uint64_t last_seq);
+uint64_t edits_apply_delete(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
+                            uint64_t last_seq);
 /* forget.c. After forget_apply, the open batch must be written before the next entry is applied. */
 /* Sets *ret to the seq after which a new channel with this name begins. It depends on slot_base, the slot's seq_base,
  * and on the last seq of a forgotten channel with the same name. name_key: as in struct slot_state. */

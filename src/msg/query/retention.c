@@ -839,7 +839,8 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
      * complete). */
     if (messages > 0 && !resume.is_counted)
         counts->channels++;
-    counts->ttls = (struct msg_ttl_place){.from_ms = expired.stop_ms, .is_counted = resume.is_counted || messages > 0};
+    counts->ttl_place =
+        (struct msg_ttl_place){.from_ms = expired.stop_ms, .is_counted = resume.is_counted || messages > 0};
     return err;
 }
 
@@ -865,7 +866,7 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
         view->row = *store_iter_channel_row(iter);
         err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next_with_ttls), (struct msg_ttl_place){0},
                                    why);
-        bool has_stopped_in_channel = ret->ttls.from_ms != 0;
+        bool has_stopped_in_channel = ret->ttl_place.from_ms != 0;
         if (channels_read == SCAN_CHECKS_MAX || has_stopped_in_channel)
             ret->next = (struct channel){view->channel.type, arena_copy(lift->arena, view->channel.id)};
     }
@@ -876,13 +877,13 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     return err;
 }
 
-/* Counts the messages that would be deleted without the legal hold whose name is query->lifted. */
+/* Counts the messages that would be deleted without the legal hold whose name is query->hold_to_lift. */
 static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                              struct msg_rules *ret, struct why *why)
 {
     const struct holds *holds = &ret->rules.holds;
     bool exists;
-    uint32_t hold_index = holds_find(holds, query->lifted, &exists);
+    uint32_t hold_index = holds_find(holds, query->hold_to_lift, &exists);
     if (!exists)
         return OK; /* the hold keeps nothing in this slot */
 
@@ -892,7 +893,7 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
                               .ret = ret,
                               .filter = hold_filter(&holds->items[hold_index]),
                               .others = holds_without(holds, hold_index, arena)};
-    bool resumes_channel = query->ttls.from_ms != 0 && query->after.id.len > 0;
+    bool resumes_channel = query->ttl_place.from_ms != 0 && query->after.id.len > 0;
     if (!resumes_channel)
         return count_lifted_channels(&lift, why);
 
@@ -900,7 +901,7 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
      * channel. The next one continues in it or after it, so ret->next stays the same. */
     ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
     enum err err = view_move_to_channel(view, query->after, why);
-    return err == OK && view->exists ? count_lifted_channel(&lift, /* reads_ttls */ true, query->ttls, why) : err;
+    return err == OK && view->exists ? count_lifted_channel(&lift, /* reads_ttls */ true, query->ttl_place, why) : err;
 }
 
 enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query, struct arena *arena,
@@ -914,9 +915,9 @@ enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_qu
 
     err = rules_read(view.store, view.snapshot, slot, arena, &ret->rules, why);
     if (err == OK && query != NULL) {
-        if (query->counts)
+        if (query->tries_rule)
             err = count_rule_in_channels(&view, query, arena, ret, why);
-        else if (query->lifted.len > 0)
+        else if (query->hold_to_lift.len > 0)
             err = count_lifted(&view, query, arena, ret, why);
     }
     view_close(&view);

@@ -331,7 +331,7 @@ static void fill_at_random(struct rig *rig, struct rng *rng, const char *name, u
 
 static struct msg_rules count_lifted(struct rig *rig, uint64_t now_ms)
 {
-    struct msg_rules_query query = {.lifted = bytes_of_string("case"), .now_ms = now_ms};
+    struct msg_rules_query query = {.hold_to_lift = bytes_of_string("case"), .now_ms = now_ms};
     struct msg_rules sum = {.messages = 0}, part;
     bool has_stopped_in_channel = false;
     rig_flush(rig);
@@ -340,8 +340,8 @@ static struct msg_rules count_lifted(struct rig *rig, uint64_t now_ms)
         sum.messages += part.messages;
         sum.channels += part.channels;
         query.after = part.next;
-        query.ttls = part.ttls;
-        has_stopped_in_channel |= part.ttls.from_ms != 0;
+        query.ttl_place = part.ttl_place;
+        has_stopped_in_channel |= part.ttl_place.from_ms != 0;
     } while (part.next.id.len > 0);
     ck_assert(has_stopped_in_channel);
     return sum;
