@@ -179,9 +179,9 @@ MUST_USE enum err msg_list_consumers(struct msg *msg, struct arena *arena, struc
 /* Finds, for each consumer of the query, the oldest delete in the slot that the consumer has not confirmed. */
 MUST_USE enum err msg_find_lags(struct msg *msg, uint32_t slot, const struct msg_lags_query *query, struct arena *arena,
                                 struct msg_lags *ret, struct why *why);
-/* Returns the retention rules of a slot. `query` may be NULL, or ask for a dry run as well: with query->tries_rule, this
- * counts the messages that query->rule would delete; with query->hold_to_lift, those that would be deleted without the legal
- * hold of that name. */
+/* Returns the retention rules of a slot. `query` may be NULL, or ask for a dry run as well: with query->tries_rule,
+ * this counts the messages that query->rule would delete; with query->hold_to_lift, those that would be deleted
+ * without the legal hold of that name. */
 MUST_USE enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query,
                                 struct arena *arena, struct msg_rules *ret, struct why *why);
 struct msg_forgets_query {

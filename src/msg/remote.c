@@ -224,6 +224,7 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         return true;
     case MSG_QUERY_RULES:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
+        /* The rest describes a dry run: a rule to try or a legal hold to lift, and where its count continues. */
         codec_bool(codec, &query->rules.tries_rule);
         if (query->rules.tries_rule)
             retention_rule_fields(codec, &query->rules.rule);

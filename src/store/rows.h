@@ -61,8 +61,9 @@ struct forget_progress {
  * when its settings change. Sends do not write it. */
 struct row_channel {
     uint64_t log_index; /* of the last write of this row */
-    /* When the channel was created. Importing old messages can move it to the time of the import, so that the retention
-     * limit max_idle does not delete the channel while the import runs (extend_idle_protection in msg/apply/append.c). */
+    /* When the channel was created. Importing old messages can move it to the time of the import, so that the
+     * retention limit max_idle does not delete the channel while the import runs (extend_idle_protection in
+     * msg/apply/append.c). */
     uint64_t created_ms;
     uint64_t last_seq, last_timestamp_ms; /* of the last message when this row was written */
     struct totals totals_at_last;         /* at last_seq */

@@ -69,7 +69,7 @@ static void add_missing(struct msg_missing *missing, struct msg_missing_message 
 static enum err look_up_append(struct msg *msg, struct slot *slot, const struct command_append *append,
                                struct msg_missing *missing, struct why *why)
 {
-    users_trim_cache(msg); /* keeps the cache of user rows small */
+    users_trim_cache(msg);
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct head *head;
@@ -83,15 +83,16 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
             enum err err = head_err;
             if (err == OK && part->originals != NULL)
                 err = original_look_up(msg, head, seq_base, &part->messages[m], &part->originals[m], &found, why);
-            /* A message that may be stored needs its dedup row and user row. An imported message that is a duplicate
-             * or is refused needs neither. Only such a message has its result already, with a seq other than 0. */
+            /* original_look_up sets found.result.seq if the channel has already used or skipped the seq of an
+             * imported message. That message will not be stored. Every other message needs its dedup row and its
+             * user row. */
             if (err == OK && found.result.seq == 0)
                 err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
 
             /* Continue after a lookup that would wait, so that the list gets all of them. */
             if (err == ERR_WOULD_WAIT) {
-                /* The reading thread may skip the channel's head if it is cached. For an import, that
-                 * thread must read the head anyway, to know which other rows it needs. */
+                /* has_head tells the thread that will read this message's rows from disk that it need not read the
+                 * head. An import always needs the head, which determines the other rows to read. */
                 bool may_skip_head = head_err == OK && part->originals == NULL;
                 add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = may_skip_head});
             } else if (err != OK) {
@@ -102,8 +103,9 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
     return OK;
 }
 
-/* Does the work of msg_look_ahead: loads the slot's state, and looks up the rows that the command will need. A read
- * that would wait for the disk fails instead. `missing` tells the caller what is left to read. */
+/* Does the work of msg_look_ahead: loads the slot's state, and looks up the rows that the command will need. The
+ * caller has made reads fail with ERR_WOULD_WAIT if they need the disk. For an append, the messages with such reads
+ * are listed in `missing`. For any other command, the first such read ends the lookups with that error. */
 static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes encoded, struct msg_missing *missing,
                                 struct why *why)
 {

@@ -139,13 +139,14 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     if (err != OK)
         return err;
 
-    /* `has_other_payload` means that the client_msg_no is known with another payload. If the leader has left out (withheld) the
-     * payload, that comparison is meaningless, so treat the message as a retry. */
+    /* If the leader has left out (withheld) the payload, the comparison with the first message's payload is
+     * meaningless. A known client_msg_no then always counts as a retry. */
     if (has_client_msg_no(message) && original->is_withheld)
         ret_hit->has_other_payload = false;
 
-    /* The imported message of a blocked user will be stored as a hole. For that, store_hole needs the deleted range at
-     * the channel's end, if there is one. Looking up a hole reads that range into ret_found->tail. */
+    /* The imported message of a blocked user will be stored as a hole at the next seq. If the channel ends with a
+     * deleted range, store_hole must extend that range, but makes no reads. So repeat the lookup as if the message
+     * were that hole, which reads the range into ret_found->tail. */
     bool becomes_hole = command_original_is_import(original) && user_is_blocked(slot, message->from_uid);
     if (!becomes_hole)
         return OK;
@@ -164,7 +165,7 @@ static enum err look_up_all(struct msg *msg, struct slot *slot, const struct com
         err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
 
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
-            /* plan->dedup_hits gets the dedup rows. It is NULL if no message has a client_msg_no. */
+            /* `hit` is used only for a message with a client_msg_no. If the entry has none, there is no array. */
             struct dedup_hit *hit = plan->dedup_hits == NULL ? NULL : &plan->dedup_hits[position];
             if (part->originals == NULL)
                 err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
@@ -176,8 +177,10 @@ static enum err look_up_all(struct msg *msg, struct slot *slot, const struct com
     return err;
 }
 
-/* Returns the timestamp for a new message. last_ms is that of the channel's last message, and time_ms the time of
- * the command. The top of this file has the rules. */
+/* Returns the timestamp for a new message. It is never below last_ms, the timestamp of the channel's last message:
+ * - An original time with an import position is raised to last_ms if necessary.
+ * - Any other original time is kept. check_original has refused it if it was too early.
+ * - An ordinary message gets time_ms, the time of the command, or last_ms + 1 if an earlier clock was ahead. */
 static uint64_t timestamp_for(uint64_t last_ms, const struct command_original *original, uint64_t time_ms)
 {
     if (original->timestamp_ms != 0 && original->import_position.count != 0)
@@ -216,8 +219,8 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
     struct head *head = part->head;
     bool skips_seqs = head->last_seq == 0 && part->seq_base != 0;
 
-    /* A forgotten channel has lost its import position, so a repeated import could bring its deleted messages back. To
-     * prevent that, count all times up to now as imported. */
+    /* A forgotten channel has lost its import position, so a repeated import could bring its deleted messages back.
+     * To prevent that, count all times up to now as imported. The count is 1 because 0 would mean no position. */
     if (has_forgotten_name(slot, part))
         head->row.import_position = (struct import_position){.time_ms = entry->command->time_ms, .count = 1};
     if (skips_seqs)
@@ -229,19 +232,22 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
         head_put_row(msg, slot, head, entry->index);
 }
 
-/* Keeps retention from emptying a channel in the middle of an import. Returns whether it has changed head->row.
+/* Keeps retention from emptying a channel in the middle of an import. Returns true if it has changed head->row,
+ * which the caller must then write.
  *
- * The retention limit max_idle deletes all messages of a channel whose last message is too old. An import begins with
- * the oldest messages, so its channel looks idle until the newer ones arrive. Retention spares a channel for a while
- * after its created_ms. So for an old message, this moves created_ms to time_ms, the time of the command. */
+ * The retention limit max_idle deletes all messages of a channel whose last message is too old. An import begins
+ * with the oldest messages, so its channel looks idle until the newer ones arrive. But max_idle spares a channel for
+ * a while after its created_ms. So for each old message, this function restarts that period: it advances created_ms
+ * to time_ms, the time of the command. */
 static bool extend_idle_protection(const struct slot *slot, struct head *head, const struct command_original *original,
                                    uint64_t time_ms)
 {
+    /* Only a message with an original time can be old, and created_ms must not move back. */
     if (original->timestamp_ms == 0 || time_ms <= head->row.created_ms)
         return false;
 
     uint64_t idle_ms = limits_in_force(slot, head).max_idle_ms;
-    if (idle_ms == 0)
+    if (idle_ms == 0) /* no limit */
         return false;
 
     /* A young message needs no protection. For example, with a max_idle of 30 days, the protection lasts 1 day
@@ -264,14 +270,12 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     struct row_deleted *tail = &plan->originals_found[position].tail;
     assert(part->condition_err == OK);
 
-    /* If the channel ends with a deleted range, the hole extends it. look_up_all has read that range into *tail, but an
-     * earlier hole of this entry may have changed it since. So plan->latest_tails keeps the latest range of each channel.
-     * map_put_u64 enters `tail` there, and returns the previous value, if any. */
+    /* If the channel ends with a deleted range, the hole must extend it. look_up_all has read that range into *tail.
+     * But if this entry has already added a hole to the channel, *tail is out of date, and the range of that hole
+     * replaces it. map_put_u64 returns that range, and registers `tail`, which is updated below, for the next hole. */
     const struct row_deleted *earlier_hole_tail = map_put_u64(plan->latest_tails, (uintptr_t)head, tail);
     if (earlier_hole_tail != NULL)
         *tail = *earlier_hole_tail;
-
-    /* Create the channel if it is new, and add the hole. */
     begin_channel(msg, slot, part, entry, tail);
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
 
@@ -308,9 +312,9 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     assert(!original->is_withheld);
     assert(original->timestamp_ms <= entry->command->time_ms);
     assert_in_tests(!user_is_blocked(slot, message->from_uid));
-    /* In an import without seqs, only the import position shows that a message is new, and not one that was imported
-     * and deleted before. A forgotten channel has lost its import position, so the caller has refused such a
-     * message. */
+    /* An import must not bring a deleted message back. Without an original seq, the only proof that a message is new
+     * is an import position after the channel's. A forgotten channel has lost its position, so it allows no such
+     * proof. */
     if (original->seq == 0 && original->import_position.count != 0) {
         assert(!has_forgotten_name(slot, part));
         assert(import_position_is_after(original->import_position, head->row.import_position));
@@ -381,8 +385,8 @@ static bool continues_channel(const struct plan_part *part, const struct command
 }
 
 /* Checks that an imported message fits at the end of its channel: its original seq must be the next one, and its
- * original time neither too early nor in the future. An error is also stored in the message's result. last_ms is the
- * timestamp of the channel's previous message. */
+ * original time neither too early nor in the future. An ordinary message always passes. An error is both returned
+ * and stored in plan->results[position]. last_ms is the timestamp of the channel's previous message. */
 static enum err check_original(const struct entry *entry, const struct append_plan *plan, const struct plan_part *part,
                                const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
@@ -414,9 +418,10 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
 {
     struct msg_append_result *result = &plan->results[position];
 
-    /* An import may be run twice. A message is not stored if the channel is already past its original seq or its import
-     * position. Both functions then set *result. After a conflict of seqs, part->first_seq_refusal also refuses the part's later
-     * new seqs. */
+    /* Before the numbered cases, two checks make it safe to run an import twice. Each sets *result if it returns
+     * true:
+     * - The channel has already used the original seq, or an earlier message of this part had a conflicting seq.
+     * - The import position does not show that the message is new. */
     if (plan->originals_found != NULL &&
         original_seq_refuses(original, &plan->originals_found[position], &part->first_seq_refusal, result))
         return;
@@ -555,6 +560,7 @@ static bool passes_atomic_checks(const struct entry *entry, const struct append_
     const struct command_append *append = &entry->command->append;
     bool is_valid = true;
     uint32_t position = 0;
+    /* The client_msg_nos of the messages checked so far. With only one in the command, none can be repeated. */
     struct map *seen = plan->client_msg_no_count > 1 ? map_new() : NULL;
 
     for (uint32_t p = 0; p < append->parts_count; p++) {
@@ -568,10 +574,9 @@ static bool passes_atomic_checks(const struct entry *entry, const struct append_
             const struct command_original *original = original_of(part, m);
             struct msg_append_result *result = &plan->results[position];
 
-            /* Check, in the order of store_or_refuse: is the client_msg_no that of a stored message, or of an earlier
-             * one in this command; do the part's conditions hold; do the original seq and time fit? check_original sets
-             * result->err itself. If all is well, last_ms becomes the timestamp that the message would get, against
-             * which the next one is checked. */
+            /* Check the cases 1 to 3 at the top of this file. A retry of a stored message succeeds without further
+             * checks. check_original sets result->err itself. If all is well, last_ms becomes the timestamp that the
+             * message would get, because the next message must not be earlier. */
             if (hit != NULL && hit->found)
                 result->err = hit->has_other_payload ? ERR_CLIENT_MSG_NO_REUSED : OK;
             else if (hit != NULL && seen != NULL && is_reused_in_command(seen, hit->id, message))
@@ -697,6 +702,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (plan.client_msg_no_count > 0)
         plan.dedup_hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.dedup_hits));
 
+    /* The first phase. It adds the senders to a cache, which must be trimmed before each append. */
     users_trim_cache(msg);
     enum err err = look_up_all(msg, slot, append, &plan, why);
     if (err != OK)

@@ -123,7 +123,7 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
             stated.owner = item->stated.owner;
     }
 
-    /* A cursor from before a restore is not current: its log indexes have no meaning in this cluster. */
+    /* A restore changes the cluster's id, and makes the log indexes in older cursors meaningless. */
     bool has_valid_cursor = exists && item->stated.cluster == stated.cluster;
 
     switch (command->action) {
@@ -171,9 +171,10 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     if (entry->result != NULL)
         entry->result->consumer_outcome = outcome;
 
-    /* Each confirmation adds a log entry, which the consumer would confirm in turn, without end. So the HTTP handler
-     * skips a confirmation that covers only CONSUMER entries. For that, record the latest unbroken run of such entries:
-     * for the entries 11 to 13, run_after is 10 and run_last is 13. */
+    /* A confirmation is itself a log entry. The consumer would read past that entry and confirm again, without end.
+     * So the HTTP handler drops a confirmation that would move the cursor only over CONSUMER entries. To let it see
+     * that, store the latest unbroken run of them: for the entries 11 to 13, run_after is 10 and run_last is 13. A
+     * refused command is such an entry too, so the value is written whatever the outcome. */
     if (consumers.run_last + 1 != entry->index)
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;

@@ -64,7 +64,7 @@ static void put_row(struct msg *msg, struct slot *slot, struct channel channel, 
     struct generation *newest = &slot->state.generations[slot->state.generations_count - 1];
     struct hash128 hash = row_dedup_hash(slot->id, newest->id, channel, id, row);
 
-    dedup_ids_add(msg, slot, id);
+    dedup_ids_add(msg, slot, id); /* must come first: it recognizes a new generation by rows == 0 */
     newest->rows++;
     newest->digest = hash128_add(newest->digest, hash);
     slot->state_changed = true;
@@ -184,8 +184,9 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     *ret = (struct dedup_hit){.id = row_dedup_id(head->channel, message->from_uid, message->client_msg_no)};
     dedup_find_in_batch(msg, message, ret);
     if (ret->found)
-        /* The row is in the open batch, so its message is unchanged: a delete or an edit would have written the batch
-         * first. */
+        /* The first message is still in the open batch, so it is neither deleted nor edited: those commands write
+         * the batch before they change a message in it. The lookup has also compared the payloads, so *ret is
+         * complete. */
         return OK;
 
     /* The cache msg->absent has the ids for which an earlier lookup found no row. */
@@ -221,7 +222,8 @@ static void put_generations(struct msg *msg, struct slot *slot, struct hash128 o
     slot->state_changed = true;
 }
 
-/* Drops each generation whose successor started at before_ms or earlier. Returns the number of rows removed. */
+/* Drops each generation that ended at before_ms or earlier. A generation ends when the next one starts, so the
+ * newest is never dropped. Returns the number of dedup rows removed. The caller must store the shortened list. */
 static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t before_ms)
 {
     uint64_t removed_rows = 0;

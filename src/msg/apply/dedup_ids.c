@@ -47,8 +47,8 @@ static uint32_t *cell_of(struct dedup_ids *ids, uint32_t fingerprint)
     return &ids->cells[at];
 }
 
-/* Returns which bit of the Bloom filter the given probe tests for this fingerprint. Halving the filter only drops the
- * highest bit of the result, so a filter can be shrunk by ORing its halves. */
+/* Returns which bit of the Bloom filter the given probe tests for this fingerprint. This is double hashing: the
+ * probes start at a hash of the fingerprint, and advance by the fingerprint, modulo the number of bits. */
 static uint64_t bit_of(const struct dedup_ids *ids, uint32_t fingerprint, uint64_t probe)
 {
     uint64_t first = (fingerprint * HASH_MULTIPLIER) >> 32;
@@ -193,7 +193,7 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
     } else if (!ids->is_filter && ids->count >= ids->cells_count / 4 * 3) {
         /* The table is three quarters full. Double it or, without the memory for that, turn it into a filter. */
         uint64_t cells_count = ids->cells_count;
-        if (try_make_room(msg, slot, 2 * cells_count, cells_count * sizeof(uint32_t)))
+        if (try_make_room(msg, slot, 2 * cells_count, /* more_bytes */ cells_count * sizeof(uint32_t)))
             ids = ids_rebuild(msg, ids, 2 * cells_count, /* is_filter */ false);
         else
             ids = ids_rebuild(msg, ids, cells_count, /* is_filter */ true);

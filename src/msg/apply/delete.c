@@ -105,8 +105,9 @@ static void add_totals(struct totals *sum, const struct row_deleted *row)
 
 /* ---- computing the changes: these functions only read ------------------------------------------ */
 
-/* Fills removal->ranges with the command's ranges, cut off at the last seq and joined where they touch. Errors:
- * ERR_BAD_FORMAT if a range is empty, or the ranges do not ascend. */
+/* Fills removal->ranges with the command's ranges, cut off at the last seq and joined where they touch. With the
+ * last seq 8, the ranges 1-2, 3-4, 7-9 and 11-12 become 1-4 and 7-8. Errors: ERR_BAD_FORMAT if a range is empty or
+ * begins at 0, or if the ranges overlap or do not ascend. */
 static enum err normalize_ranges(struct msg *msg, const struct head *head, const struct command_delete *command,
                                  struct removal *removal, struct why *why)
 {
@@ -120,10 +121,8 @@ static enum err normalize_ranges(struct msg *msg, const struct head *head, const
                            range.end);
         }
         previous_end = range.end;
-
-        /* Cut the range off at the last seq, and join it to the previous one if they touch. */
         range.end = MIN(range.end, head->last_seq);
-        if (range.start > range.end)
+        if (range.start > range.end) /* the whole range is after the last seq */
             continue;
         if (removal->ranges_count > 0 && ranges[removal->ranges_count - 1].end + 1 == range.start)
             ranges[removal->ranges_count - 1].end = range.end;
@@ -173,7 +172,8 @@ static enum err message_read_error(const struct head *head, uint64_t seq, enum e
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* Reads the running totals of the channel at seq, which is 0 or in no deleted range. */
+/* Reads the channel's running totals up to and including the message seq, which must not be deleted. seq 0 stands
+ * for the point before the first message. */
 static enum err read_totals(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret, struct why *why)
 {
     if (seq == 0) {
@@ -275,9 +275,10 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
 
     struct merge merge = {.row = {.start = range->start, .end = range->end}};
 
-    /* `merge` is the new deleted range; absorb widens it to include a neighbour. One neighbour may not be stored yet:
-     * the previous range that this command has planned. If that overlaps or touches *range, take it out of the plan and
-     * absorb it. */
+    /* `merge` is the new deleted range; absorb widens it to include a neighbour. One neighbour may not be stored
+     * yet: the last range in removal->merged, which ends at planned_end. For example, a command deletes 1-2 and 5-9,
+     * and 3-4 was deleted before. The call for 1-2 has planned 1-4. The call for 5-9 takes 1-4 out of the plan and
+     * absorbs it. */
     uint64_t planned_end = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
     uint64_t already_deleted = 0;
     if (removal->merged_count > 0 && planned_end + 1 >= range->start)
@@ -287,9 +288,10 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     bool has_old = deleted_ranges_advance_to(stored, range->start - 1);
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
-        /* The previous planned range has already absorbed the stored ranges up to planned_end. */
+        /* A stored range that starts at or before planned_end (3-4 above) is already planned to be replaced. */
         if (old->start > planned_end) {
-            /* If the work limit is reached, cut *range off at the end of `old`. A later command deletes the rest. */
+            /* At the work limit, shorten *range to end with `old`, and leave the rest to a later command. That is
+             * only possible if `old` ends inside *range, which would otherwise become empty or grow. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
             if (removal->steps >= STEPS_MAX && ends_inside)
@@ -301,8 +303,6 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
         /* If `old` ends after *range, keep the iterator there: the next range of the command may overlap `old` too. */
         has_old = old->end <= range->end && deleted_ranges_advance_to(stored, old->end + 1);
     }
-
-    /* Read the running totals at both edges of the new range, and add it to the plan. */
     enum err err = read_edge_totals(msg, head, &merge, why);
     removal->already_deleted += already_deleted;
     removal->deleted_count += range->end - range->start + 1 - already_deleted;
@@ -381,6 +381,7 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
     if (has_fewer_messages || has_fewer_bytes)
         return true;
 
+    /* Someone may have changed the limits since the delete was planned. */
     return limits.max_age_ms != planned->max_age_ms || limits.max_messages != planned->max_messages ||
            limits.max_bytes != planned->max_bytes || limits.max_idle_ms != planned->max_idle_ms;
 }
@@ -405,8 +406,8 @@ static struct row_delete_record record_of(const struct head *head, const struct 
     return record;
 }
 
-/* Keeps a repeated request from filling the delete log with notes. Sets *ret to true if `note` need not be written,
- * because the log already has an equal one. */
+/* Keeps a repeated request from filling the delete log with notes. Sets *ret_is_found if the log already has an
+ * equal note, so that `note` need not be written. May write the open batch. */
 static enum err find_equal_note(struct msg *msg, const struct head *head, const struct row_delete_record *note,
                                 bool *ret_is_found, struct why *why)
 {
@@ -422,9 +423,11 @@ static enum err find_equal_note(struct msg *msg, const struct head *head, const 
     if (err != OK)
         return err;
 
-    /* Choose how far back to search. A note that only lists ranges always covers the same seqs, so one of any age will
-     * do. A note with a demand (its last_seq is not 0) covers the messages that were gone when it was written, so it
-     * must not be older than the channel's last delete. Every delete updates head->row.log_index, so start there. */
+    /* Choose the log index at which the search begins:
+     * - A note that only lists ranges always covers the same seqs, so an equal note of any age will do.
+     * - A note with a demand (demand.last_seq is not 0) covers only messages that were gone when it was written. So
+     *   an equal note counts only if no delete has followed it. head->row.log_index is at or after the channel's
+     *   last delete. */
     uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
     err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret_is_found);
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
@@ -436,9 +439,11 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
                                enum outcome *ret, struct why *why)
 {
     if (!record_is_note(record)) {
-        /* The delete has found messages, or is an erasure, or is automatic. It is written, unless it has no range or is
-         * an expiry that finds its messages gone. An erasure is written even if they are gone, because their bytes may
-         * still be in the files. */
+        /* There are three cases:
+         * - The delete has found messages: it is executed.
+         * - An erasure finds its messages gone: it is executed too, because their bytes may still be in the files.
+         * - An expiry (an automatic delete by retention) finds its messages gone, or has no range: nothing is
+         *   written. */
         bool is_expiry = !delete_is_requested(&record->origin) && !record->origin.erases;
         bool needs_no_record = record->ranges_count == 0 || (is_expiry && record->deleted_count == 0);
         *ret = needs_no_record ? DELETE_REDUNDANT : DELETE_EXECUTED;
@@ -509,7 +514,8 @@ static void put_deleted_ranges(struct msg *msg, struct slot *slot, struct head *
     /* Forgetting an empty channel can take several commands, and row.forgotten says how far they have come. The channel
      * changes now, so any such attempt must start over. */
     head->row.forgotten = (struct forget_progress){0};
-    /* Tell later reads that the open batch has a delete of this channel. */
+    /* Until the open batch is written, the store has the old deleted ranges. Code that reads them checks this
+     * number, and writes the batch first. */
     head->deleted_batch_no = msg->batch_no;
 }
 
@@ -552,7 +558,8 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
     head_put_row(msg, slot, head, entry->index);
 }
 
-/* Adds the record of a delete to the open batch. For an erasure, it also asks for an immediate purge. */
+/* Adds the record of a delete to the open batch. For an erasure, it also raises the slot's erase_index to this
+ * entry, which makes the nodes purge at once. */
 static void write_record(struct msg *msg, struct slot *slot, const struct head *head, const struct entry *entry,
                          const struct removal *removal)
 {
@@ -615,7 +622,9 @@ static bool concerns_used_seqs(const struct head *head, const struct command *co
     return has_demand && head->last_seq > 0;
 }
 
-/* Computes the changes and the outcome of a delete that asks for seqs. */
+/* Computes the changes of a delete into *removal, and its outcome into *ret. A command with only a demand has no
+ * ranges and so no changes, but may still need a note. The record is built only to choose the outcome, so it needs
+ * no log index. */
 static enum err plan_delete(struct msg *msg, const struct head *head, const struct command *command,
                             struct removal *removal, enum outcome *ret, struct why *why)
 {
@@ -633,9 +642,9 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err == OK)
         err = normalize_ranges(msg, head, &command->delete_, &removal, why);
 
-    /* A forgotten channel looks like one that never had a message, so the code below does nothing for it. But an undo
-     * could bring its messages back. To prevent that, forget_seal records the request under a hash of the channel's
-     * name. A note would store the name itself again. */
+    /* A forgotten channel has no messages to delete, but an undo could bring them back, so the request must be
+     * remembered. A note cannot be used, because it would store the channel's name again. forget_seal records the
+     * request under a hash of the name instead. It does nothing if no such channel was forgotten. */
     if (err == OK && may_be_for_forgotten_channel(head, command))
         err = forget_seal(msg, slot, entry, head->channel, demand_of(&command->delete_), why);
     if (err != OK)
@@ -711,8 +720,8 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
     head->last_seq = end;
     put_deleted_ranges(msg, slot, head, &removal);
 
-    /* To mark the seqs as skipped, add them to a list in the channel row. If that list is full, they count as deleted.
-     * skipped_add allocates a new list. */
+    /* The seqs now count as deleted. To mark them as skipped instead, add them to the list in the channel row,
+     * unless that list is full. The head owns the list, and skipped_add returns a longer copy. */
     struct bytes old = head->row.skipped;
     if (is_skipped && skipped_count(old) < SKIPPED_RANGES_MAX) {
         head->row.skipped = skipped_add(old, hole);

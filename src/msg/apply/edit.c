@@ -137,7 +137,8 @@ static void check_conditions(struct msg_edit_result *result, const struct comman
         result->err = ERR_USER_BLOCKED;
 }
 
-/* Writes the new version of the message, and updates the digest and the channel row. */
+/* Writes the new version of the message, updates the digest and the channel row, and sets target->result.
+ * target->row keeps the old version. */
 static void replace_payload(struct msg *msg, struct slot *slot, const struct entry *entry, struct edit_target *target)
 {
     const struct command_edit *edit = &entry->command->edit;
@@ -171,12 +172,14 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     store_put_edit(msg->batch, slot->id, head->channel, edit->seq, &row.edit);
     slot_digest_add(slot, hash_change);
 
-    /* The size of a channel is totals.bytes - deleted_bytes, and the totals must not change. So a payload that grows by
-     * 10 bytes lowers deleted_bytes by 10. It and size_change may wrap below 0; the size is still right. */
+    /* The size of a channel is totals.bytes - deleted_bytes, and the totals must not change. So a payload that grows
+     * by 10 bytes lowers deleted_bytes by 10. Both deleted_bytes and size_change may wrap below 0, but unsigned
+     * arithmetic still gives the right size. */
     head->row.deleted_bytes -= size_change;
     if (old->edit.log_index == 0) /* the first edit of this message */
         head->row.edited_count++;
-    /* The old payload counts as deleted, so count a delete, and note that it is in the open batch. */
+    /* The old payload counts as deleted, so update the head as a delete does: raise the channel's count of deletes
+     * and edits, and record that the latest one is still in the open batch. */
     head->row.delete_version++;
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
@@ -189,7 +192,8 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
         .version = message_version(&row.body), .edited_ms = row.body.edited_ms, .delete_index = entry->index};
 }
 
-/* Adds the delete record for the replaced payload. `old` is the message before the edit. */
+/* Adds the delete record for the replaced payload, and reports it in the entry's result as a delete would. `old` is
+ * the message before the edit. */
 static void put_record(struct msg *msg, struct slot *slot, const struct entry *entry, const struct row_message *old)
 {
     const struct command_edit *edit = &entry->command->edit;
@@ -208,7 +212,7 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
     if (record.origin.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
-    if (entry->result != NULL) /* the caller wants a result */
+    if (entry->result != NULL)
         entry->result->deleted = (struct msg_delete_result){
             .logged = true, .deleted_bytes = old->body.payload.len, .deleted_at_ms = record.deleted_at_ms};
 }

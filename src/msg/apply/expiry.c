@@ -51,7 +51,7 @@ static void notify(struct msg *msg, uint32_t slot, struct msg_due due)
 
 void expiry_publish(struct msg *msg)
 {
-    /* has_scheduler is false until the scheduler first asks for notifications. Until then they would only pile up. */
+    /* Without a scheduler that takes them, the notifications would only pile up. */
     if (msg->batch_notifications.len == 0 || !atomic_load(&msg->has_scheduler)) {
         buf_clear(&msg->batch_notifications);
         return;
@@ -74,9 +74,8 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
 
     /* Take the whole list, which has one element for each written batch. The load avoids the more expensive exchange if
      * the list is empty. */
-    struct notifications *next = atomic_load(&msg->published_notifications) == NULL
-                                     ? NULL
-                                     : atomic_exchange(&msg->published_notifications, NULL);
+    bool is_empty = atomic_load(&msg->published_notifications) == NULL;
+    struct notifications *next = is_empty ? NULL : atomic_exchange(&msg->published_notifications, NULL);
     for (struct notifications *batch = next; batch != NULL; batch = next) {
         struct codec codec = codec_reader(buf_bytes(&batch->encoded), /* arena */ NULL);
         while (on_due != NULL && reader_left(&codec.in) > 0) {
@@ -113,7 +112,8 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
     return retention_of(&slot->rules, head->channel, own_limits(&head->row));
 }
 
-/* Returns when a message has passed an age limit and its grace period. age_ms 0 means that there is no limit. */
+/* Returns when a message is due to be deleted under the age limit age_ms: when it reaches that age, plus a grace
+ * period. age_ms 0 means that there is no limit. */
 static uint64_t due_ms_with_grace(uint64_t timestamp_ms, uint64_t age_ms)
 {
     return age_ms == 0 ? MSG_NEVER : retention_due_ms(timestamp_ms, age_ms);

@@ -81,8 +81,9 @@ static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pse
     store_put_deleted(msg->batch, slot->id, pseudonym, &row);
 }
 
-/* Stores the channel's last seq under its pseudonym, so that a new channel with this name begins after it. An erasure
- * also seals all seqs up to it. If the name was forgotten before and has used no seq since, its row stays as it is. */
+/* Stores `seq`, the channel's last seq, under its pseudonym, so that a new channel with this name begins after it.
+ * An erasure also seals all seqs up to it. Writes nothing if the channel has used no seq, so the row of an earlier
+ * channel with this name then stays. */
 static enum err save_last_seq(const struct forget *forget, uint64_t seq)
 {
     struct pseudonym pseudonym_buffer;
@@ -142,11 +143,15 @@ enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel,
     struct pseudonym pseudonym_buffer;
     enum err err = read_forgotten(msg, slot, pseudonym_of(channel, name_key, &pseudonym_buffer), &forgotten, why);
 
-    /* Suppose that the forgotten channel ended at seq 50. A new one then normally begins after 50, and slot_base is 0.
+    /* Suppose that the forgotten channel ended at seq 50. slot_base is normally 0, so the new channel begins after
+     * 50.
      *
-     * But a restore loses the channels that were created after its backup. So that their seqs are not used again, it
-     * makes new channels skip slot_base seqs, say 1000. A lost channel with this name would have used the seqs from 51
-     * on, so the new one begins after 1050. */
+     * A restore sets slot_base, say to 1000: a channel that was created after the backup is lost, and is assumed to
+     * have used at most that many seqs. A lost channel with this name could have used 51 to 1050, so the new one
+     * begins after the sum, 1050.
+     *
+     * If the last seq is huge, the sum could come too close to the highest possible seq. Then use the larger of the
+     * two. */
     bool may_sum_be_too_large = forgotten.last_seq > SEQ_BASE_MAX / 2;
     *ret = may_sum_be_too_large ? MAX(forgotten.last_seq, slot_base) : forgotten.last_seq + slot_base;
     return err;
@@ -217,7 +222,7 @@ static enum err anonymize_dedup_rows(struct forget *forget, struct generation *g
     struct store_raw_range range = {
         .family = STORE_DEDUP, .slot = forget->slot->id, .channel = &forget->channel, .generation = generation->id};
 
-    /* Continue where the previous command has stopped. */
+    /* Continue where the previous FORGET has stopped. Generation ids ascend, so those below its last one are done. */
     if (generation->id < forget->progress.generation)
         return OK;
     if (generation->id == forget->progress.generation)
@@ -306,7 +311,9 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     return err == OK ? save_last_seq(forget, head->last_seq) : err;
 }
 
-/* Removes the name from as many rows as one command may change. Sets *ret_is_gone if it has removed the channel row. */
+/* Removes the channel's name from as many rows as one command may change: delete records, dedup rows, user rows, and
+ * last the channel row. *ret_is_gone must be false on entry, and becomes true if the channel row is removed. After
+ * an error, ignore *ret_is_gone and discard the changes. */
 static enum err remove_name_from_rows(struct forget *forget, const struct head *head,
                                       const struct command_forget *command, bool *ret_is_gone)
 {
@@ -374,8 +381,11 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     bool is_gone = false;
     const struct slot before = *slot; /* to restore the digest and counts if remove_name_from_rows fails halfway */
 
-    /* All pseudonyms of a slot must use one name_key: the one that its first FORGET brings (last_forget_index is 0
-     * until then). The trace replaces the name in the delete records. */
+    /* The trace replaces the name in the delete records. Its token_prefix and foreign_consumers tell, without the
+     * name, which readers of the change feed these records concern.
+     *
+     * Every FORGET brings a name_key, but all pseudonyms of a slot must use the same one. So only the key of the
+     * slot's first FORGET is used (last_forget_index is 0 until then). */
     struct forget forget = {.msg = msg,
                             .slot = slot,
                             .channel = head->channel,

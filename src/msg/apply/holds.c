@@ -48,8 +48,8 @@ const struct hold *hold_against(const struct slot *slot, const struct command *c
 enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
                      struct why *why)
 {
-    /* Bring the channel's head into the cache, as the command itself would have done. After the command, msg_apply
-     * looks there to learn whether the channel exists (is_about_absent_channel). */
+    /* The head is not used here, but must be in the cache. After each command, msg_apply takes a channel without a
+     * cached head for one that does not exist, and requests a purge of its name (is_about_absent_channel). */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_to_remove_from(entry->command), &head, why);
     if (err != OK)

@@ -142,19 +142,17 @@ struct msg {
     uint64_t finished_changes; /* store_batch_count of the open batch after the last complete entry */
     struct list heads_lru;
     atomic_uint_fast64_t heads_bytes, head_hits, head_misses; /* statistics of `heads`; any thread may read them */
-    struct map *fresh;        /* owned; dedup id -> dedup row in the open batch; NULL: none */
-    struct arena fresh_arena; /* owned; cleared with the open batch */
-    struct arena arena;       /* owned; cleared before each entry */
-    struct store_value value; /* owned; the row that was read last */
-    bool
-        has_bypassed_damaged_row; /* an entry was applied in spite of a damaged row; msg_take_damage_flag clears this flag */
+    struct map *fresh;             /* owned; dedup id -> dedup row in the open batch; NULL: none */
+    struct arena fresh_arena;      /* owned; cleared with the open batch */
+    struct arena arena;            /* owned; cleared before each entry */
+    struct store_value value;      /* owned; the row that was read last */
+    bool has_bypassed_damaged_row; /* while an entry was applied; msg_take_damage_flag clears this flag */
 
     /* expiry.c */
     struct intern_pool rule_sets;   /* the rules and holds of the slots, which are usually the same in all */
     struct buf batch_notifications; /* owned; notifications for msg_take_due from the open batch */
-    struct notifications
-        *_Atomic published_notifications; /* owned; notifications from batches that were written. Thread: any */
-    atomic_bool has_scheduler;            /* msg_take_due was called; until then, notifications are dropped */
+    struct notifications *_Atomic published_notifications; /* owned; those of written batches. Thread: any */
+    atomic_bool has_scheduler; /* msg_take_due was called; until then, notifications are dropped */
 
     /* ahead.c */
     struct hash128 *absent; /* owned; cache of the ids of dedup rows and user rows that do not exist; may be NULL */
@@ -292,10 +290,9 @@ struct dedup_hit {
     struct hash128 id; /* of the dedup row; set even if the row is not found */
     bool found;
     struct row_dedup row;
-    bool deleted; /* its message was deleted */
-    bool
-        has_other_payload; /* its message has another payload. Never set with `deleted`: no payload is left to compare */
-    bool edited;           /* its message was edited. Never set with `has_other_payload`: the first payload is gone */
+    bool deleted;           /* its message was deleted */
+    bool has_other_payload; /* the payloads differ. Never set with `deleted`: none is left to compare */
+    bool edited;            /* its message was edited. Never set with `has_other_payload`: the first payload is gone */
 };
 /* A message whose client_msg_no has a dedup row (`hit`) is normally a retry. But the source of an import may have used
  * one client_msg_no for two messages. Returns whether this is such a second message. In original.c. */
