@@ -157,9 +157,9 @@ static enum err look_up_whether_deleted(struct msg *msg, struct head *head, stru
     return OK;
 }
 
-/* Compares the payload of a possible retry with that of the first message. Sets hit->edited if that message was edited,
- * and otherwise hit->has_other_payload if the payloads differ: the sender has reused the client_msg_no. The first message must be
- * in the store, and not deleted. */
+/* Compares the payload of a possible retry with that of the first message. Sets hit->edited if that message was
+ * edited, and otherwise hit->has_other_payload if the payloads differ: the sender has reused the client_msg_no. The
+ * first message must be in the store, and not deleted. */
 static enum err compare_payload(struct msg *msg, const struct head *head, struct bytes payload, struct dedup_hit *hit,
                                 struct why *why)
 {

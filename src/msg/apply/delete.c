@@ -546,8 +546,8 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
 
     put_deleted_ranges(msg, slot, head, removal);
 
-    /* put_deleted_ranges has counted each message with the size and hash that it had when it was sent. Correct both for the
-     * messages that were edited since. */
+    /* put_deleted_ranges has counted each message with the size and hash that it had when it was sent. Correct both
+     * for the messages that were edited since. */
     uint64_t last_deleted_seq = removal->ranges[removal->ranges_count - 1].end;
     removal->deleted_bytes += edits_apply_delete(msg, slot, head, &removal->edits, last_deleted_seq);
 

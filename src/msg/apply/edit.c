@@ -302,9 +302,9 @@ enum err edits_find(struct msg *msg, const struct head *head, struct range *rang
     enum { STEPS_OF_SEEK = 5 }; /* a seek counts as much as listing this many messages */
     enum err err = OK;
 
-    /* Each call of seek_and_list_edits seeks once in the index of edited messages, and moves next_range past at least one range.
-     * After seeks_max calls, drop the remaining ranges from this delete. The test of next_range matters only if
-     * seeks_max is 0: the delete must not lose all its ranges. */
+    /* Each call of seek_and_list_edits seeks once in the index of edited messages, and moves next_range past at
+     * least one range. After seeks_max calls, drop the remaining ranges from this delete. The test of next_range
+     * matters only if seeks_max is 0: the delete must not lose all its ranges. */
     uint32_t seeks_max = steps_max / STEPS_OF_SEEK, next_range = 0;
     bool has_edits = head->row.edited_count > 0;
     for (uint32_t seeks = 0; err == OK && has_edits && next_range < *ranges_count; seeks++) {
