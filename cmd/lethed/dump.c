@@ -161,7 +161,7 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
 }
 
 /* Prints one line for each range of deleted seqs in the slot, with the totals at its two edges. */
-static enum err dump_deleted(struct dump *dump, uint32_t slot, struct why *why)
+static enum err dump_deleted_ranges(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_slot_deleted(dump->store, /* snapshot */ NULL, slot);
     struct buf *line = &dump->line;
@@ -302,10 +302,11 @@ static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *w
 /* Prints all rows of a slot, one kind after the other. */
 static enum err dump_rows(struct dump *dump, uint32_t slot, struct why *why)
 {
-    static enum err (*const kinds[])(struct dump *, uint32_t, struct why *) = {
-        dump_channels, dump_messages, dump_deleted, dump_delete_log, dump_dedup, dump_user_channels, dump_delete_jobs};
-    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
-        enum err err = kinds[i](dump, slot, why);
+    static enum err (*const dump_functions[])(struct dump *, uint32_t, struct why *) = {
+        dump_channels, dump_messages,      dump_deleted_ranges, dump_delete_log,
+        dump_dedup,    dump_user_channels, dump_delete_jobs};
+    for (size_t i = 0; i < ARRAY_LEN(dump_functions); i++) {
+        enum err err = dump_functions[i](dump, slot, why);
         if (err != OK)
             return why_set(why, err, "the rows of slot %u cannot be read: %s", slot, err_sentence(err));
     }
@@ -448,6 +449,5 @@ int lethed_dump(int argc, char **argv)
     store_close(dump.store);
     buf_done(&dump.line);
 
-    /* LETHED_CANNOT_START is exit code 1, which subcommands use for a general failure. */
-    return err == OK && !dump.is_inconsistent ? LETHED_OK : LETHED_CANNOT_START;
+    return err == OK && !dump.is_inconsistent ? LETHED_OK : LETHED_FAILED;
 }

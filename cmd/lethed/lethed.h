@@ -7,9 +7,9 @@
 
 enum lethed_exit {
     LETHED_OK = 0,
-    LETHED_CANNOT_START = 1, /* the node could not start, or a subcommand failed */
-    LETHED_BAD_CONFIG = 2,   /* wrong file, environment or flags, or a restore beside its old cluster */
-    LETHED_FATAL = 70        /* failed write, damaged data or hung stop: read the log before a restart */
+    LETHED_FAILED = 1,    /* the node could not start, or a subcommand failed */
+    LETHED_BAD_INPUT = 2, /* wrong file, environment or flags, or a restore beside its old cluster */
+    LETHED_FATAL = 70     /* failed write, damaged data or hung stop: read the log before a restart */
 };
 
 /* The command line of a subcommand. */
@@ -23,7 +23,7 @@ struct subcommand {
 /* Parses the words after argv[0], the name of the subcommand. Returns false if it has printed the help or an error: the
  * program then exits with *ret_code. */
 bool subcommand_parse(const struct subcommand *command, int argc, char **argv, int *ret_code);
-/* Prints what is wrong with the command line. Returns LETHED_BAD_CONFIG. */
+/* Prints what is wrong with the command line. Returns LETHED_BAD_INPUT. */
 int subcommand_refuse(const char *name, const char *text);
 /* Writes text to standard output, and frees it. Returns the exit code. */
 int lethed_print_and_free(struct buf *text);

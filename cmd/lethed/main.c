@@ -80,7 +80,7 @@ static int run_printing_action(const struct config *config, enum config_action a
     struct why why = {0};
     if (action == CONFIG_CHECK && setup_check_files(config, SETUP_ALLOW_EXPIRED, &why) != OK) {
         fprintf(stderr, "lethed: %s\n", why.text);
-        return LETHED_BAD_CONFIG;
+        return LETHED_BAD_INPUT;
     }
 
     if (action == CONFIG_HELP)
@@ -116,7 +116,7 @@ static void on_fatal(enum err err, const char *text, void *arg)
     /* ERR_REPLACED: a restored cluster and its old one both run, and this node is of the one that must stop. Only an
      * operator can help, so exit with the code after which systemd does not restart the node. */
     if (err == ERR_REPLACED)
-        _exit(LETHED_BAD_CONFIG);
+        _exit(LETHED_BAD_INPUT);
 
     /* ERR_REOPEN: the store has met a damaged file, and refuses all writes until it is opened again. */
     if (err == ERR_REOPEN) {
@@ -241,8 +241,8 @@ static enum err start_node(struct running *running, struct node_member *members,
 
     /* Normally that is all. But ERR_WRONG_IDENTITY can mean that the data directory has another cluster name or slot
      * count than the configuration. That happens when an operator starts a spare node on a restored backup. If the node
-     * runs alone, setup_take_cluster copies both values from the directory into the configuration, for a second try. */
-    if (err != ERR_WRONG_IDENTITY || !setup_take_cluster(running->config))
+     * runs alone, setup_adopt_stored_cluster copies both values from the directory into the configuration, for a second try. */
+    if (err != ERR_WRONG_IDENTITY || !setup_adopt_stored_cluster(running->config))
         return err;
 
     /* The configuration has changed, so rebuild what GET /v1/admin/config shows. */
@@ -272,7 +272,7 @@ static int run_daemon(int argc, char **argv, struct config *config)
 
     /* The token and TLS files are reloaded when they change. Record their sizes and change times before they are first
      * read, so that no change is missed. */
-    reload_watch_files(&running);
+    reload_record_file_stamps(&running);
 
     /* signal_open blocks the signals. It must run before any thread starts, so that all threads inherit the mask. */
     enum err err = signal_open(&signals, &why);
@@ -306,7 +306,7 @@ static int run_daemon(int argc, char **argv, struct config *config)
 
     if (err == OK)
         return LETHED_OK;
-    return err == ERR_BAD_CONFIG ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
+    return err == ERR_BAD_CONFIG ? LETHED_BAD_INPUT : LETHED_FAILED;
 }
 
 int main(int argc, char **argv)
@@ -314,12 +314,12 @@ int main(int argc, char **argv)
     struct config config;
     enum config_action action = CONFIG_RUN;
     struct why why = {0};
-    int code = LETHED_BAD_CONFIG;
+    int code = LETHED_BAD_INPUT;
 
     /* A core file would keep copies of messages after they are deleted. */
     if (process_forbid_core_files(&why) != OK) {
         fprintf(stderr, "lethed: %s\n", why.text);
-        return LETHED_BAD_CONFIG;
+        return LETHED_BAD_INPUT;
     }
 
     (void)crash_install("lethed", LETHE_VERSION); /* fails only under a sanitizer, which reports crashes itself */

@@ -127,16 +127,16 @@ static enum err load_and_stamp_set(struct running *running, enum file_set set, s
     enum err err = load_set(running, set, why);
     if (err == OK)
         running->watches[set] =
-            (struct file_watch){.loaded_stamp = stamp, .polled_stamp = stamp, .failed_stamp = stamp};
+            (struct file_watch){.loaded_stamp = stamp, .polled_stamp = stamp, .logged_failure_stamp = stamp};
     return err;
 }
 
-void reload_watch_files(struct running *running)
+void reload_record_file_stamps(struct running *running)
 {
     for (enum file_set set = 0; set < FILE_SETS; set++) {
         uint64_t stamp = stamp_of(running->config, set);
         running->watches[set] =
-            (struct file_watch){.loaded_stamp = stamp, .polled_stamp = stamp, .failed_stamp = stamp};
+            (struct file_watch){.loaded_stamp = stamp, .polled_stamp = stamp, .logged_failure_stamp = stamp};
     }
 }
 
@@ -144,7 +144,7 @@ void reload_watch_files(struct running *running)
  * which says that outdated files are in use. OK ends that alarm. */
 static enum err poll_set(struct running *running, enum file_set set, struct why *why)
 {
-    enum { CHANGES_MAX = 5 };
+    enum { CHANGES_IN_A_ROW_MAX = 5 };
     struct file_watch *watch = &running->watches[set];
     uint64_t stamp = stamp_of(running->config, set);
     watch->changes_in_a_row = stamp == watch->polled_stamp ? 0 : watch->changes_in_a_row + 1;
@@ -159,8 +159,9 @@ static enum err poll_set(struct running *running, enum file_set set, struct why 
     /* The files are still changing, so wait for the next poll. That needs no alarm, except in two cases:
      * - An earlier version of the files was invalid. Its alarm must last until a valid version is loaded.
      * - The files change at every poll, so they would never be loaded. */
-    bool has_failed_since_load = watch->failed_stamp != watch->loaded_stamp; /* a successful load makes them equal */
-    if (has_failed_since_load || watch->changes_in_a_row > CHANGES_MAX)
+    bool has_failed_since_load =
+        watch->logged_failure_stamp != watch->loaded_stamp; /* a successful load makes them equal */
+    if (has_failed_since_load || watch->changes_in_a_row > CHANGES_IN_A_ROW_MAX)
         return why_set(why, ERR_BUSY, "the files are still changing");
     return OK;
 }
@@ -168,29 +169,29 @@ static enum err poll_set(struct running *running, enum file_set set, struct why 
 void reload_changed_files(struct running *running)
 {
     static const char *const option_names[FILE_SETS] = {"auth.tokens_file", "http.tls", "cluster.tls"};
-    struct buf detail = BUF_INIT;
+    struct buf alarm_text = BUF_INIT;
     for (enum file_set set = 0; set < FILE_SETS; set++) {
         struct file_watch *watch = &running->watches[set];
         struct why why = {0};
         if (poll_set(running, set, &why) == OK)
             continue;
 
-        buf_printf(&detail, "%sthe old files of '%s' stay in use until you correct the new ones: %s",
-                   detail.len > 0 ? "; " : "", option_names[set], why.text);
+        buf_printf(&alarm_text, "%sthe old files of '%s' stay in use until you correct the new ones: %s",
+                   alarm_text.len > 0 ? "; " : "", option_names[set], why.text);
 
         /* Invalid files fail again at every poll. Log each version only once, when it has stopped changing. */
         bool is_still_changing = watch->changes_in_a_row > 0;
-        bool is_logged_already = watch->polled_stamp == watch->failed_stamp;
+        bool is_logged_already = watch->polled_stamp == watch->logged_failure_stamp;
         if (is_still_changing || is_logged_already)
             continue;
-        watch->failed_stamp = watch->polled_stamp;
+        watch->logged_failure_stamp = watch->polled_stamp;
         log_error("lethed", "cannot use the changed files, the old ones stay in use", "option=%s detail=%s",
                   option_names[set], LOG_QUOTED(why.text));
     }
 
     /* If a set has failed, raise the alarm stale_credentials with the collected text. Otherwise end the alarm. */
-    node_set_stale_credentials(running->node, detail.len > 0 ? buf_string(&detail) : NULL);
-    buf_done(&detail);
+    node_set_stale_credentials(running->node, alarm_text.len > 0 ? buf_string(&alarm_text) : NULL);
+    buf_done(&alarm_text);
 }
 
 /* ---- applying ------------------------------------------------------------------------------------- */

@@ -20,9 +20,10 @@ enum file_set { FILES_TOKENS, FILES_HTTP_TLS, FILES_CLUSTER_TLS, FILE_SETS };
 
 /* Tracks changes of one set of files by its stamp, which is a hash of their inodes, sizes and change times. */
 struct file_watch {
-    uint64_t loaded_stamp;     /* of the files in use */
-    uint64_t polled_stamp;     /* of the files at the last poll */
-    uint64_t failed_stamp;     /* of the last files whose failure was logged; equal to loaded_stamp if there are none */
+    uint64_t loaded_stamp; /* of the files in use */
+    uint64_t polled_stamp; /* of the files at the last poll */
+    uint64_t
+        logged_failure_stamp;  /* of the last files whose failure was logged; equal to loaded_stamp if there are none */
     unsigned changes_in_a_row; /* consecutive polls that have found a new stamp */
 };
 
@@ -47,7 +48,7 @@ void config_view_free(struct config_view *config_view);
 void reload(struct running *running);
 
 /* Records the stamps of the files with tokens and TLS certificates. Call it before the node first reads them. */
-void reload_watch_files(struct running *running);
+void reload_record_file_stamps(struct running *running);
 /* Polls the files with tokens and TLS certificates; call it every second. Loads each set of files that has changed
  * and has then stayed the same since the previous call. If a set is invalid, the old one stays in use, the error is
  * logged once, and an alarm is raised until a later call succeeds. The configuration file is not read. */

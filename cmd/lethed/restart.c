@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { LISTEN_OPTIONS = 3, LOG_EVERY_MS = 10000 };
+enum { LISTEN_OPTIONS_COUNT = 3, LOG_EVERY_MS = 10000 };
 
 /* ---- the data directory -------------------------------------------------------------------------- */
 
@@ -30,8 +30,8 @@ static bool is_same_directory(const char *a, const char *b)
  * the cluster and the node that it belongs to, and a start refuses any other. */
 static enum err check_data_dir(const struct config *now, const struct config *next, struct why *why)
 {
-    static const enum config_option recorded[] = {CONFIG_OPTION_cluster_id, CONFIG_OPTION_slot_count,
-                                                  CONFIG_OPTION_name};
+    static const enum config_option recorded_options[] = {CONFIG_OPTION_cluster_id, CONFIG_OPTION_slot_count,
+                                                          CONFIG_OPTION_name};
     if (!is_same_directory(now->data_dir, next->data_dir))
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which is not the directory in use", next->data_dir);
     if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
@@ -44,10 +44,10 @@ static enum err check_data_dir(const struct config *now, const struct config *ne
     if (next->members_count == 0)
         return why_set(why, ERR_BAD_CONFIG, "'cluster.members' has become empty");
 
-    for (size_t i = 0; i < ARRAY_LEN(recorded); i++)
-        if (!config_is_equal(now, next, recorded[i]))
+    for (size_t i = 0; i < ARRAY_LEN(recorded_options); i++)
+        if (!config_is_equal(now, next, recorded_options[i]))
             return why_set(why, ERR_BAD_CONFIG, "'%s' has changed, and no longer fits the data directory",
-                           config_key(recorded[i]));
+                           config_key(recorded_options[i]));
     return OK;
 }
 
@@ -58,7 +58,7 @@ struct listen_option {
     const char *address; /* host:port, as config_load has checked; "": the node does not listen */
 };
 
-static void get_listen_options(const struct config *config, struct listen_option ret[LISTEN_OPTIONS])
+static void get_listen_options(const struct config *config, struct listen_option ret[LISTEN_OPTIONS_COUNT])
 {
     ret[0] = (struct listen_option){"http.listen", config->listen};
     ret[1] = (struct listen_option){"http.admin_listen", config->admin_listen};
@@ -81,7 +81,7 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     /* If this process itself occupies the wanted port, the test would fail, although a restart frees the port. In that
      * case test only the host: port 0 lets the kernel choose a free port. */
     unsigned long port = port_of(wanted.address);
-    for (size_t i = 0; i < LISTEN_OPTIONS; i++)
+    for (size_t i = 0; i < LISTEN_OPTIONS_COUNT; i++)
         if (port_of(in_use[i].address) == port)
             port = 0;
     int host_len = (int)(strrchr(wanted.address, ':') - wanted.address);
@@ -96,12 +96,12 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     return err;
 }
 
-/* Checks that none of the other LISTEN_OPTIONS addresses in `wanted` has the port of wanted[at]. The hosts are not
+/* Checks that none of the other LISTEN_OPTIONS_COUNT addresses in `wanted` has the port of wanted[at]. The hosts are not
  * compared, because two can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. */
 static enum err check_port_is_unique(const struct listen_option *wanted, size_t at, struct why *why)
 {
     unsigned long port = port_of(wanted[at].address); /* 0 asks for any free port, so it cannot collide */
-    for (size_t i = 0; i < LISTEN_OPTIONS; i++)
+    for (size_t i = 0; i < LISTEN_OPTIONS_COUNT; i++)
         if (i != at && port != 0 && port_of(wanted[i].address) == port)
             return why_set(why, ERR_BAD_CONFIG, "'%s' has the same port as '%s'", wanted[at].key, wanted[i].key);
     return OK;
@@ -110,12 +110,12 @@ static enum err check_port_is_unique(const struct listen_option *wanted, size_t 
 /* Checks that the node could listen on each address that differs between `now` and `next`. */
 static enum err check_addresses(const struct config *now, const struct config *next, struct why *why)
 {
-    struct listen_option in_use[LISTEN_OPTIONS], wanted[LISTEN_OPTIONS];
+    struct listen_option in_use[LISTEN_OPTIONS_COUNT], wanted[LISTEN_OPTIONS_COUNT];
     get_listen_options(now, in_use);
     get_listen_options(next, wanted);
 
     enum err err = OK;
-    for (size_t i = 0; i < LISTEN_OPTIONS && err == OK; i++) {
+    for (size_t i = 0; i < LISTEN_OPTIONS_COUNT && err == OK; i++) {
         /* An empty address turns its listener off, and an unchanged one is known to work. */
         if (wanted[i].address[0] == '\0' || strcmp(wanted[i].address, in_use[i].address) == 0)
             continue;

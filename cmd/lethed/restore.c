@@ -20,7 +20,7 @@
 #include <strings.h>
 #include <unistd.h>
 
-enum { PROGRESS_MS = 5000 };
+enum { PROGRESS_INTERVAL_MS = 5000 };
 
 struct arguments {
     const char *paths[RESTORE_SOURCES_MAX];
@@ -29,7 +29,7 @@ struct arguments {
     const char *data_dir;
     struct bytes hold; /* empty: none */
     uint64_t node_id, seq_margin;
-    bool accepts_missing, skips_confirmation;
+    bool accepts_losses, skips_confirmation;
     struct undo_ids undo;
     uint64_t progress_shown_ms; /* when the progress was last shown */
 };
@@ -72,26 +72,26 @@ static enum err set_hold(const struct flag *flag, const char *text, struct why *
     return hold_check_name(*hold, why);
 }
 
-/* Parses the command line into *to. Returns false if it has printed the help or an error; the program then exits
+/* Parses the command line into *arguments. Returns false if it has printed the help or an error; the program then exits
  * with *ret_code. Arguments that are not flags are sources too, so that a shell pattern such as backups/x-* can
  * follow --from. */
-static bool parse_arguments(int argc, char **argv, struct arguments *to, int *ret_code)
+static bool parse_arguments(int argc, char **argv, struct arguments *arguments, int *ret_code)
 {
     /* clang-format off */
     const struct flag flags[] = {
-        FLAG("from", 0, TEXT, to, "SOURCE", "a folder of backups, a full or differential backup, the data directory of a stopped node, or - for standard input", .set = add_path),
-        FLAG("data-dir", 0, TEXT, &to->data_dir, "NEW", "data directory to create, or an empty one to fill"),
-        FLAG("yes", 'y', SWITCH, &to->skips_confirmation, NULL, "do not ask for confirmation"),
-        FLAG("accept-missing-slots", 0, SWITCH, &to->accepts_missing, NULL, "restore even if slots or messages are missing or damaged in the sources; the losses are listed"),
-        FLAG("undo", 0, TEXT, &to->undo, "ID", "take back this delete, expiry or job, but no erasure; can be repeated. What another request has also asked to delete stays deleted", .set = add_undo),
-        FLAG("undo-from", 0, TEXT, &to->undo, "FILE", "take back all in this file: one id on each line, or the output of 'lethectl delete-log list -o ndjson'", .set = add_undo_file),
-        FLAG("hold", 0, TEXT, &to->hold, "NAME", "begin under a legal hold on all channels, so that nothing expires or is deleted until it is lifted", .set = set_hold),
-        FLAG("seq-margin", 0, NUMBER, &to->seq_margin, "N", "skip N seqs in each channel, so that no lost seq is used again (default: 1000000)", .min = 1, .max = INT64_MAX / 4),
-        FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node (default: 1)", .min = 1, .max = UINT16_MAX),
+        FLAG("from", 0, TEXT, arguments, "SOURCE", "a folder of backups, a full or differential backup, the data directory of a stopped node, or - for standard input", .set = add_path),
+        FLAG("data-dir", 0, TEXT, &arguments->data_dir, "NEW", "data directory to create, or an empty one to fill"),
+        FLAG("yes", 'y', SWITCH, &arguments->skips_confirmation, NULL, "do not ask for confirmation"),
+        FLAG("accept-missing-slots", 0, SWITCH, &arguments->accepts_losses, NULL, "restore even if slots or messages are missing or damaged in the sources; the losses are listed"),
+        FLAG("undo", 0, TEXT, &arguments->undo, "ID", "take back this delete, expiry or job, but no erasure; can be repeated. What another request has also asked to delete stays deleted", .set = add_undo),
+        FLAG("undo-from", 0, TEXT, &arguments->undo, "FILE", "take back all in this file: one id on each line, or the output of 'lethectl delete-log list -o ndjson'", .set = add_undo_file),
+        FLAG("hold", 0, TEXT, &arguments->hold, "NAME", "begin under a legal hold on all channels, so that nothing expires or is deleted until it is lifted", .set = set_hold),
+        FLAG("seq-margin", 0, NUMBER, &arguments->seq_margin, "N", "skip N seqs in each channel, so that no lost seq is used again (default: 1000000)", .min = 1, .max = INT64_MAX / 4),
+        FLAG("node-id", 0, NUMBER, &arguments->node_id, "N", "id of the new node (default: 1)", .min = 1, .max = UINT16_MAX),
     };
     /* clang-format on */
-    const char *more_paths[RESTORE_SOURCES_MAX];
-    struct flag_words words = {.items = more_paths, .max = ARRAY_LEN(more_paths)};
+    const char *positional_paths[RESTORE_SOURCES_MAX];
+    struct flag_words words = {.items = positional_paths, .max = ARRAY_LEN(positional_paths)};
     const struct subcommand command = {
         "usage: lethed restore --from SOURCE... --data-dir NEW [FLAG ...]\n\n"
         "Creates the data directory of a new cluster of one node. For each slot, the newest source decides what "
@@ -99,16 +99,17 @@ static bool parse_arguments(int argc, char **argv, struct arguments *to, int *re
         flags, ARRAY_LEN(flags), &words};
 
     struct why why = {0};
-    *to = (struct arguments){.node_id = 1, .seq_margin = RESTORE_SEQ_MARGIN, .progress_shown_ms = clock_mono_ms()};
+    *arguments =
+        (struct arguments){.node_id = 1, .seq_margin = RESTORE_SEQ_MARGIN, .progress_shown_ms = clock_mono_ms()};
     if (!subcommand_parse(&command, argc, argv, ret_code))
         return false;
 
-    bool has_data_dir = to->data_dir != NULL && to->data_dir[0] != '\0';
+    bool has_data_dir = arguments->data_dir != NULL && arguments->data_dir[0] != '\0';
     enum err err = OK;
-    if (to->paths_count == 0 || !has_data_dir)
+    if (arguments->paths_count == 0 || !has_data_dir)
         err = why_set(&why, ERR_BAD_PARAMETER, "--from and --data-dir are required; see --help");
     for (size_t i = 0; err == OK && i < words.count; i++)
-        err = add_path(/* --from */ &flags[0], more_paths[i], &why);
+        err = add_path(/* --from */ &flags[0], positional_paths[i], &why);
     if (err != OK)
         *ret_code = subcommand_refuse(argv[0], why.text);
     return err == OK;
@@ -135,7 +136,7 @@ static void catch_signals_for_cleanup(void)
     (void)signal(SIGPIPE, SIG_IGN);
 }
 
-/* The restore calls this often while it works. Shows the progress every PROGRESS_MS. Returns false, which stops the
+/* The restore calls this often while it works. Shows the progress every PROGRESS_INTERVAL_MS. Returns false, which stops the
  * restore, after a signal. */
 static bool on_progress(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg)
 {
@@ -143,7 +144,7 @@ static bool on_progress(enum restore_phase phase, uint32_t slot, uint32_t slot_c
         [RESTORE_SURVEYING] = "verifying", [RESTORE_WRITING] = "writing", [RESTORE_CHECKING] = "checking"};
     struct arguments *arguments = arg;
     uint64_t now_ms = clock_mono_ms();
-    if (now_ms - arguments->progress_shown_ms >= PROGRESS_MS) {
+    if (now_ms - arguments->progress_shown_ms >= PROGRESS_INTERVAL_MS) {
         fprintf(stderr, "%s slot %u of %u\n", verbs[phase], slot + 1, slot_count);
         arguments->progress_shown_ms = now_ms;
     }
@@ -257,7 +258,7 @@ static enum err on_report(const struct restore_report *report, void *arg, struct
     if (!undo_ids_is_empty(&arguments->undo))
         undo_print(report);
     print_losses(report);
-    if (restore_has_losses(report) && !arguments->accepts_missing)
+    if (restore_has_losses(report) && !arguments->accepts_losses)
         return why_set(
             why, ERR_UNREADY,
             "the sources are incomplete or damaged: add another backup or the directory of a node, or accept "
@@ -297,7 +298,7 @@ static enum err confirm_and_restore(const struct arguments *arguments, struct re
     const struct restore_plan *plan = restore_plan(restore);
     if (plan->missing.count > 0)
         print_slots("Neither a full backup nor a data directory has", &plan->missing);
-    if (plan->missing.count > 0 && !arguments->accepts_missing)
+    if (plan->missing.count > 0 && !arguments->accepts_losses)
         return why_set(why, ERR_UNREADY,
                        "slots are missing: add a full backup or the directory of another node, or use "
                        "--accept-missing-slots");
@@ -385,6 +386,5 @@ int lethed_restore(int argc, char **argv)
     (void)fflush(stdout);
     fprintf(stderr, "lethed restore: %s\nlethed restore: nothing was restored\n", why.text);
 
-    /* Subcommands share the daemon's exit codes. Here they mean "wrong arguments" and "any other failure". */
-    return err == ERR_BAD_PARAMETER ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
+    return err == ERR_BAD_PARAMETER ? LETHED_BAD_INPUT : LETHED_FAILED;
 }

@@ -52,19 +52,19 @@ void setup_members(const struct config *config, struct node_member *members)
     for (size_t i = 0; i < config->members_count; i++) {
         const struct config_member *from = &config->members[i];
         bool is_self = strcmp(from->name, config->name) == 0;
-        bool is_advertised = is_self && config->cluster_advertise[0] != '\0';
+        bool uses_advertised_address = is_self && config->cluster_advertise[0] != '\0';
 
         /* 'cluster.members' gives each node's name and address. This node knows more about itself: 'cluster.advertise'
          * replaces its address if that option is set, and it has its own HTTP address. */
         memcpy(members[i].name, from->name, sizeof(members[i].name));
         snprintf(members[i].address, sizeof(members[i].address), "%s",
-                 is_advertised ? config->cluster_advertise : from->address);
+                 uses_advertised_address ? config->cluster_advertise : from->address);
         snprintf(members[i].http_address, sizeof(members[i].http_address), "%s",
                  is_self ? http_address_of(config) : "");
     }
 }
 
-bool setup_take_cluster(struct config *config)
+bool setup_adopt_stored_cluster(struct config *config)
 {
     if (config->members_count > 0)
         return false;

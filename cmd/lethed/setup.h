@@ -14,7 +14,7 @@ void setup_members(const struct config *config, struct node_member *members);
 /* Takes 'cluster.name' and 'cluster.slot_count' from the data directory, unless they are configured. This is for a
  * node without 'cluster.members', such as a spare node that is started on a restored backup. Returns false if the
  * node has members, or the directory cannot be read. */
-bool setup_take_cluster(struct config *config);
+bool setup_adopt_stored_cluster(struct config *config);
 /* Converts the configuration to the options for node_start. `members` is the array that setup_members has filled. The
  * result borrows that array and the strings of config. */
 struct node_options setup_node(const struct config *config, const struct node_member *members);

@@ -11,13 +11,13 @@ int lethed_print_and_free(struct buf *text)
 {
     bool is_written = fwrite(text->data, 1, text->len, stdout) == text->len && fflush(stdout) == 0;
     buf_done(text);
-    return is_written ? LETHED_OK : LETHED_CANNOT_START;
+    return is_written ? LETHED_OK : LETHED_FAILED;
 }
 
 int subcommand_refuse(const char *name, const char *text)
 {
     fprintf(stderr, "lethed %s: %s\n", name, text);
-    return LETHED_BAD_CONFIG;
+    return LETHED_BAD_INPUT;
 }
 
 bool subcommand_parse(const struct subcommand *command, int argc, char **argv, int *ret_code)

@@ -61,10 +61,10 @@ static enum err read_token(char *ret_token, size_t size, struct why *why)
 static void warn_of_old_secrets(const char *path, struct bytes text, const char *name)
 {
     /* If the text gets shorter without the name's older secrets, there are some. The result is not used otherwise. */
-    struct buf kept = BUF_INIT;
-    if (tokens_drop_old_secrets(path, text, name, &kept, NULL) == OK && kept.len < text.len)
+    struct buf without_old = BUF_INIT;
+    if (tokens_drop_old_secrets(path, text, name, &without_old, NULL) == OK && without_old.len < text.len)
         fprintf(stderr, "lethed token: '%s' has an older secret, which stays valid until --revoke-old\n", name);
-    buf_done(&kept);
+    buf_done(&without_old);
 }
 
 /* Appends the line of the token `name` to the tokens file, which is created if it is missing. Changes nothing if the
@@ -122,19 +122,19 @@ static enum err create_token(const struct token_options *options, struct why *wh
 /* Removes from the tokens file all secrets of `name` except the one that was added last. */
 static enum err revoke_old(const char *path, const char *name, struct why *why)
 {
-    struct buf text = BUF_INIT, kept = BUF_INIT;
+    struct buf text = BUF_INIT, without_old = BUF_INIT;
     enum err err = file_read(path, TOKENS_FILE_MAX_BYTES, &text, why);
     if (err == OK)
-        err = tokens_drop_old_secrets(path, buf_bytes(&text), name, &kept, why);
+        err = tokens_drop_old_secrets(path, buf_bytes(&text), name, &without_old, why);
 
     /* If nothing was removed, fail: whoever wants to revoke a leaked secret must learn that it is still valid. */
-    if (err == OK && kept.len == text.len)
+    if (err == OK && without_old.len == text.len)
         err = why_set(why, ERR_BAD_PARAMETER,
                       "'%s' has only one secret, which stays valid: add a new one first, or remove its line", name);
     if (err == OK)
-        err = file_write_atomic(path, buf_bytes(&kept), 0600, why);
+        err = file_write_atomic(path, buf_bytes(&without_old), 0600, why);
 
-    buf_done(&kept);
+    buf_done(&without_old);
     buf_done(&text);
     return err;
 }
@@ -159,6 +159,5 @@ int lethed_token(int argc, char **argv)
         return LETHED_OK;
     fprintf(stderr, "lethed token: %s\n", why.text);
 
-    /* Subcommands share the daemon's exit codes. Here they mean "invalid input" and "any other failure". */
-    return err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
+    return err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_INPUT : LETHED_FAILED;
 }
