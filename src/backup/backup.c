@@ -71,21 +71,23 @@ enum err backup_check_level(const struct backup_head *head, uint32_t feature_lev
                    head->feature_level, feature_level);
 }
 
-/* Returns the offset after the first FRAME_MARK at or after `from`, or 0 if there is none. */
+enum { NO_MARK = 0 };
+
+/* Finds the first FRAME_MARK at or after the offset `from`. Returns the offset of the byte after it, or NO_MARK. */
 static size_t end_of_next_mark(struct bytes bytes, size_t from)
 {
     if (from >= bytes.len)
-        return 0;
+        return NO_MARK;
     const uint8_t *found = memmem(bytes.data + from, bytes.len - from, FRAME_MARK, MARK_BYTES);
-    return found == NULL ? 0 : (size_t)(found - bytes.data) + MARK_BYTES;
+    return found == NULL ? NO_MARK : (size_t)(found - bytes.data) + MARK_BYTES;
 }
 
 /* Computes the checksum of a frame. ROWS and END frames are chained to the previous frame; other kinds start a new
  * chain. */
 static uint64_t checksum_of(enum backup_frame_kind kind, struct bytes frame, uint64_t previous)
 {
-    bool continues = kind == BACKUP_ROWS || kind == BACKUP_END;
-    return hash64_of(frame, continues ? previous : 0);
+    bool is_chained = kind == BACKUP_ROWS || kind == BACKUP_END;
+    return hash64_of(frame, is_chained ? previous : 0);
 }
 
 /* ---- writing ------------------------------------------------------------------------------------ */
@@ -147,7 +149,7 @@ static void escape_marks(struct buf *out, size_t start)
 {
     struct buf rest = BUF_INIT;
     size_t first_mark_end = end_of_next_mark(buf_bytes(out), start), copied_bytes = 0;
-    if (first_mark_end == 0) /* the body has no mark */
+    if (first_mark_end == NO_MARK)
         return;
 
     /* The body grows, so move aside what follows the first mark, and copy it back with the zeros. */
@@ -155,7 +157,7 @@ static void escape_marks(struct buf *out, size_t start)
     out->len = first_mark_end;
     buf_put_u8(out, 0);
 
-    for (size_t end; (end = end_of_next_mark(buf_bytes(&rest), copied_bytes)) != 0; copied_bytes = end) {
+    for (size_t end; (end = end_of_next_mark(buf_bytes(&rest), copied_bytes)) != NO_MARK; copied_bytes = end) {
         buf_append(out, rest.data + copied_bytes, end - copied_bytes);
         buf_put_u8(out, 0);
     }
@@ -198,15 +200,15 @@ void backup_write_failure(struct backup_writer *writer, const char *text, struct
 
 struct backup_reader {
     struct backup_state state;
-    bool is_in_slot;   /* a BEGIN frame has no END yet */
-    bool is_skipping;  /* backup_skip_damage is looking for a BEGIN frame */
-    bool has_jumped;   /* backup_skip_rows has moved the file to an END frame, which is not read yet */
-    uint64_t checksum; /* of the last frame */
-    struct buf input;  /* owned */
-    size_t accepted;   /* bytes at the start of input that backup_next has returned */
-    struct buf body;   /* owned; the body of a ROWS frame without the bytes of escape_marks */
-    struct buf rows;   /* owned; the result of backup_rows */
-    ZSTD_DCtx *zstd;   /* owned */
+    bool is_in_slot;           /* a BEGIN frame has no END yet */
+    bool may_skip_slots;       /* backup_skip_damage is looking for a BEGIN frame */
+    bool is_next_read_short;   /* backup_skip_rows has just moved the file to an END frame */
+    uint64_t checksum;         /* of the last frame */
+    struct buf input;          /* owned */
+    size_t input_offset;       /* the input before this offset is accepted or skipped */
+    struct buf unescaped_body; /* owned; the body of a ROWS frame without the bytes of escape_marks */
+    struct buf rows;           /* owned; the result of backup_rows */
+    ZSTD_DCtx *zstd;           /* owned */
 };
 
 struct backup_reader *backup_reader_new(void)
@@ -223,7 +225,7 @@ void backup_reader_free(struct backup_reader *reader)
         return;
     (void)ZSTD_freeDCtx(reader->zstd);
     buf_done(&reader->input);
-    buf_done(&reader->body);
+    buf_done(&reader->unescaped_body);
     buf_done(&reader->rows);
     free(reader);
 }
@@ -242,13 +244,13 @@ bool backup_is_complete(const struct backup_reader *reader)
  * that was already returned as frames. */
 static uint8_t *extend_input(struct backup_reader *reader, size_t len)
 {
-    assert(reader->accepted <= reader->input.len);
+    assert(reader->input_offset <= reader->input.len);
     struct buf *input = &reader->input;
 
-    if (reader->accepted > 0) {
-        input->len -= reader->accepted;
-        memmove(input->data, input->data + reader->accepted, input->len);
-        reader->accepted = 0;
+    if (reader->input_offset > 0) {
+        input->len -= reader->input_offset;
+        memmove(input->data, input->data + reader->input_offset, input->len);
+        reader->input_offset = 0;
     }
 
     return buf_extend(input, len);
@@ -262,7 +264,7 @@ void backup_feed(struct backup_reader *reader, struct bytes bytes)
 
 void backup_discard_input(struct backup_reader *reader)
 {
-    reader->input.len = reader->accepted;
+    reader->input.len = reader->input_offset;
 }
 
 /* Returns err, with a text that says where the backup is damaged. */
@@ -279,7 +281,8 @@ static bool is_same_backup(const struct backup_head *a, const struct backup_head
            cluster_identity_is_same(&a->cluster, &b->cluster);
 }
 
-/* Checks that a BEGIN frame is for the expected slot and the same cluster, and makes that the reader's current slot. */
+/* Handles a BEGIN frame: checks that it is for the expected slot and the same cluster, and makes its slot the current
+ * one. A slot that has no END frame yet may begin again; that happens if its download was interrupted. */
 static enum err accept_begin(struct backup_reader *reader, struct bytes body, struct why *why)
 {
     struct backup_state *state = &reader->state;
@@ -293,7 +296,7 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
 
     /* Slots come in order from 0, so after 3 finished slots this must be slot 3. The exception is a reader that is
      * skipping a damaged part of the file. Whole slots may be lost there, so it accepts any later slot too. */
-    bool is_in_order = reader->is_skipping ? head.slot >= state->slots_done : head.slot == state->slots_done;
+    bool is_in_order = reader->may_skip_slots ? head.slot >= state->slots_done : head.slot == state->slots_done;
     if (!is_in_order)
         return why_set(why, ERR_BAD_FORMAT, "the backup has slot %u where slot %u must be", head.slot,
                        state->slots_done);
@@ -304,7 +307,7 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
     state->head = head;
     state->slots_done = head.slot; /* skipped slots count as done */
 
-    /* Each slot was copied at its own time, known_ms. The earliest of these times is the start of the backup. */
+    /* The slots were copied one by one, each at its time known_ms. So the backup began at the earliest one. */
     state->began_ms = is_first ? head.known_ms : MIN(state->began_ms, head.known_ms);
     reader->is_in_slot = true;
     return OK;
@@ -349,12 +352,12 @@ static struct bytes body_of(struct bytes frame)
 
 enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, struct why *why)
 {
-    size_t left_bytes = reader->input.len - reader->accepted;
+    size_t left_bytes = reader->input.len - reader->input_offset;
     *ret = (struct backup_frame){.kind = BACKUP_NO_FRAME};
     if (left_bytes == 0)
         return OK;
 
-    const uint8_t *start = reader->input.data + reader->accepted;
+    const uint8_t *start = reader->input.data + reader->input_offset;
     if (backup_is_complete(reader))
         return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
                        reader->state.bytes);
@@ -380,8 +383,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
     if (in.failed)
         return OK;
 
-    /* The checksum comes first, so that a damaged version byte counts as damage, and not as a newer format.
-     * The kind decides whether the previous checksum is the seed. */
+    /* Verify the checksum before the version, so that a damaged version byte is not taken for a newer format. */
     if (checksum != checksum_of(kind, bytes_of(start, HEADER_BYTES + body.len), reader->checksum))
         return damage_error(reader, ERR_CORRUPT, "a frame has a wrong checksum", why);
     if (version != VERSION)
@@ -397,7 +399,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
     /* The frame is valid: return it, and move past it. */
     *ret = (struct backup_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES), counts};
     reader->checksum = checksum;
-    reader->accepted += ret->encoded.len;
+    reader->input_offset += ret->encoded.len;
     reader->state.bytes += ret->encoded.len;
     return OK;
 }
@@ -406,7 +408,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
 static enum err truncation_error(const struct backup_reader *reader, struct why *why)
 {
     const struct backup_state *state = &reader->state;
-    uint64_t bytes = state->bytes + reader->input.len - reader->accepted;
+    uint64_t bytes = state->bytes + reader->input.len - reader->input_offset;
     if (bytes == 0)
         return why_set(why, ERR_CORRUPT, "the file is empty");
     return why_set(why, ERR_CORRUPT, "the backup is cut or damaged: it ends after %" PRIu64 " bytes, in slot %u", bytes,
@@ -418,8 +420,8 @@ static enum err read_input(struct backup_reader *reader, int fd, bool *ret_is_en
 {
     /* After backup_skip_rows has jumped over the rows of a slot, those of the next slot are probably not needed
      * either. So read only enough for the END frame and the next BEGIN frame. */
-    size_t wanted_bytes = reader->has_jumped ? SHORT_READ_BYTES : READ_BYTES;
-    reader->has_jumped = false;
+    size_t wanted_bytes = reader->is_next_read_short ? SHORT_READ_BYTES : READ_BYTES;
+    reader->is_next_read_short = false;
 
     ssize_t len = read(fd, extend_input(reader, wanted_bytes), wanted_bytes);
     reader->input.len -= wanted_bytes - (size_t)MAX(len, 0); /* gives back the space that was not filled */
@@ -480,7 +482,7 @@ void backup_skip_rows(struct backup_reader *reader, int fd)
 
     /* The reader reads ahead: its input has bytes after the BEGIN frame that it has not accepted yet. So the first ROWS
      * frame begins that many bytes before the position of the file. */
-    size_t read_ahead_bytes = reader->input.len - reader->accepted;
+    size_t read_ahead_bytes = reader->input.len - reader->input_offset;
     off_t rows_offset = file_offset - (off_t)read_ahead_bytes;
 
     off_t end_frame_offset = rows_offset; /* find_end_frame moves it forward */
@@ -498,14 +500,15 @@ void backup_skip_rows(struct backup_reader *reader, int fd)
     backup_discard_input(reader);
     reader->checksum = checksum;
     reader->state.bytes += (uint64_t)(end_frame_offset - rows_offset);
-    reader->has_jumped = true; /* makes the next read of the file a short one */
+    reader->is_next_read_short = true;
 }
 
 /* Accepts a valid BEGIN frame, if the input continues with one, and returns whether it did. backup_skip_damage calls
  * it at each byte. */
 static bool accept_if_begin(struct backup_reader *reader)
 {
-    struct reader in = reader_of(bytes_of(reader->input.data + reader->accepted, reader->input.len - reader->accepted));
+    struct reader in =
+        reader_of(bytes_of(reader->input.data + reader->input_offset, reader->input.len - reader->input_offset));
     struct backup_frame frame;
     bool has_mark = bytes_is_equal(reader_bytes(&in, MARK_BYTES), bytes_of_string(FRAME_MARK));
     if (!has_mark)
@@ -516,27 +519,26 @@ static bool accept_if_begin(struct backup_reader *reader)
         return false;
 
     /* The header looks right, so let backup_next check the whole frame. It normally insists that no slot is left out.
-     * is_skipping lifts that rule, because the damage may have destroyed whole slots. */
-    reader->is_skipping = true;
+     * may_skip_slots lifts that rule, because the damage may have destroyed whole slots. */
+    reader->may_skip_slots = true;
     enum err err = backup_next(reader, &frame, /* why */ NULL);
-    reader->is_skipping = false;
+    reader->may_skip_slots = false;
     return err == OK && frame.kind == BACKUP_BEGIN;
 }
 
 enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *why)
 {
-    /* Try each byte as the start of a BEGIN frame. Each step advances the reader's offset in its input buffer
-     * (`accepted`) and its offset in the file (state.bytes). */
+    /* Try each byte as the start of a BEGIN frame. state.bytes, the offset in the file, advances in step. */
     bool is_end = false;
-    for (;; reader->accepted++, reader->state.bytes++) {
+    for (;; reader->input_offset++, reader->state.bytes++) {
         /* Buffer enough bytes for a whole BEGIN frame, unless the file ends first. */
-        while (!is_end && reader->input.len - reader->accepted < BEGIN_MAX_BYTES) {
+        while (!is_end && reader->input.len - reader->input_offset < BEGIN_MAX_BYTES) {
             enum err err = read_input(reader, fd, &is_end, why);
             if (err != OK)
                 return err;
         }
 
-        if (reader->accepted == reader->input.len)
+        if (reader->input_offset == reader->input.len)
             break;
         if (accept_if_begin(reader))
             return OK;
@@ -548,20 +550,20 @@ enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *wh
 }
 
 /* Returns the body of a ROWS frame without the zero byte that the writer has put after each FRAME_MARK
- * (escape_marks). The result is `body` itself if it has no mark, and otherwise in reader->body. */
+ * (escape_marks). The result is `body` itself if it has no mark, and otherwise in reader->unescaped_body. */
 static struct bytes unescape_marks(struct backup_reader *reader, struct bytes body)
 {
     size_t copied_bytes = 0;
-    buf_clear(&reader->body);
+    buf_clear(&reader->unescaped_body);
 
     /* Copy up to the end of each mark, and leave out the zero byte that follows it. */
-    for (size_t end; (end = end_of_next_mark(body, copied_bytes)) != 0; copied_bytes = end + 1)
-        buf_append(&reader->body, body.data + copied_bytes, end - copied_bytes);
+    for (size_t end; (end = end_of_next_mark(body, copied_bytes)) != NO_MARK; copied_bytes = end + 1)
+        buf_append(&reader->unescaped_body, body.data + copied_bytes, end - copied_bytes);
     if (copied_bytes == 0) /* there was no mark */
         return body;
     if (copied_bytes < body.len)
-        buf_append(&reader->body, body.data + copied_bytes, body.len - copied_bytes);
-    return buf_bytes(&reader->body);
+        buf_append(&reader->unescaped_body, body.data + copied_bytes, body.len - copied_bytes);
+    return buf_bytes(&reader->unescaped_body);
 }
 
 enum err backup_rows(struct backup_reader *reader, const struct backup_frame *frame, struct bytes *ret, struct why *why)
