@@ -79,15 +79,15 @@ void *arena_alloc(struct arena *arena, size_t size)
 
     /* Round the size up to a multiple of ARENA_ALIGN. An allocation of 0 bytes takes space too, so that each result is
      * a valid pointer of its own. */
-    size_t need = (size + ARENA_ALIGN - 1) & ~(size_t)(ARENA_ALIGN - 1);
-    if (need == 0)
-        need = ARENA_ALIGN;
+    size_t aligned_size = (size + ARENA_ALIGN - 1) & ~(size_t)(ARENA_ALIGN - 1);
+    if (aligned_size == 0)
+        aligned_size = ARENA_ALIGN;
 
-    if (arena->chunks == NULL || arena->chunks->capacity - arena->chunks->used < need)
-        add_chunk(arena, need);
+    if (arena->chunks == NULL || arena->chunks->capacity - arena->chunks->used < aligned_size)
+        add_chunk(arena, aligned_size);
     void *ret = arena->chunks->data + arena->chunks->used;
-    arena->chunks->used += need;
-    arena->used += need;
+    arena->chunks->used += aligned_size;
+    arena->used += aligned_size;
     return ret;
 }
 

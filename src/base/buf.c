@@ -32,18 +32,18 @@ void buf_clear(struct buf *buf)
     buf->len = 0;
 }
 
-void buf_reserve(struct buf *buf, size_t more)
+void buf_reserve(struct buf *buf, size_t extra_bytes)
 {
-    size_t need;
-    bool is_impossible = __builtin_add_overflow(buf->len, more, &need) || need > PTRDIFF_MAX;
+    size_t needed_bytes;
+    bool is_impossible = __builtin_add_overflow(buf->len, extra_bytes, &needed_bytes) || needed_bytes > PTRDIFF_MAX;
     assert(!is_impossible);
-    if (need <= buf->capacity)
+    if (needed_bytes <= buf->capacity)
         return;
 
     /* Doubling the capacity keeps the average cost of an append constant. */
     size_t capacity = MAX(buf->capacity * 2, (size_t)BUF_CAPACITY_MIN);
-    if (capacity < need)
-        capacity = need;
+    if (capacity < needed_bytes)
+        capacity = needed_bytes;
     buf->data = alloc_resize(buf->data, capacity, 1);
     buf->capacity = capacity;
 }
@@ -77,8 +77,8 @@ void buf_printf(struct buf *buf, const char *format, ...)
     /* The text may have to be formatted twice, and vsnprintf consumes its arguments. */
     va_list args;
     va_start(args, format);
-    va_list again;
-    va_copy(again, args);
+    va_list args_copy;
+    va_copy(args_copy, args);
 
     /* First try the free space, with enough room for a short text. */
     buf_reserve(buf, BUF_CAPACITY_MIN);
@@ -90,9 +90,9 @@ void buf_printf(struct buf *buf, const char *format, ...)
     /* If the text did not fit, format it again. vsnprintf needs one more byte for the NUL. */
     if ((size_t)len >= space) {
         buf_reserve(buf, (size_t)len + 1);
-        vsnprintf((char *)buf->data + buf->len, (size_t)len + 1, format, again);
+        vsnprintf((char *)buf->data + buf->len, (size_t)len + 1, format, args_copy);
     }
-    va_end(again);
+    va_end(args_copy);
     buf->len += (size_t)len;
 }
 

@@ -18,8 +18,8 @@ struct buf {
 void buf_init(struct buf *buf);
 void buf_done(struct buf *buf);  /* frees the memory; buf is empty and usable again */
 void buf_clear(struct buf *buf); /* keeps the memory */
-/* Ensures that `more` bytes can be appended without an allocation. */
-void buf_reserve(struct buf *buf, size_t more);
+/* Ensures that extra_bytes can be appended without an allocation. */
+void buf_reserve(struct buf *buf, size_t extra_bytes);
 /* Appends len uninitialized bytes and returns a pointer to them. */
 uint8_t *buf_extend(struct buf *buf, size_t len);
 void buf_append(struct buf *buf, const void *data, size_t len);

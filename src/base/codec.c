@@ -142,13 +142,13 @@ void codec_err(struct codec *codec, enum err *value)
         return;
     }
 
-    /* A newer node may send a slug (the name of an error) that this build does not know. This node then cannot tell
-     * whether its request was applied, so the result is ERR_OUTCOME_UNKNOWN.
+    /* A newer node may reply with a slug (the name of an error) that this build does not know. This node then cannot
+     * tell whether its request was applied, which is what ERR_OUTCOME_UNKNOWN means.
      *
-     * err_from_slug returns ERR_INTERNAL both for an unknown slug and for that of ERR_INTERNAL itself. To tell them
-     * apart, compare the slug of its result with the one that was read. */
+     * err_from_slug does not fail for an unknown slug, but returns ERR_INTERNAL. So convert its result back: only a
+     * known slug comes out the same. */
     enum err err = err_from_slug(slug);
-    bool is_known = err != OK && strcmp(err_slug(err), slug) == 0; /* only "" may stand for OK */
+    bool is_known = err != OK && strcmp(err_slug(err), slug) == 0; /* a writer never sends "ok" */
     *value = is_known ? err : ERR_OUTCOME_UNKNOWN;
 }
 
@@ -199,9 +199,10 @@ void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *co
             gap = (*ranges)[i].start - previous_end;
             width = (*ranges)[i].end - (*ranges)[i].start;
         }
-        CODEC_NUMBERS(codec, &gap, &width);
+        CODEC_NUMBERS(codec, &gap, &width); /* writes the two numbers, or reads them */
 
-        /* When reading, refuse a range that overlaps the previous one, or that ends above UINT64_MAX. */
+        /* When reading, refuse a range that ends above UINT64_MAX, or overlaps the previous one. A range includes its
+         * end, so a gap of 0 is an overlap. */
         bool ascends = i == 0 || gap > 0;
         bool overflows = gap > UINT64_MAX - previous_end || width > UINT64_MAX - previous_end - gap;
         codec_check(codec, ascends && !overflows);

@@ -39,9 +39,9 @@ struct consumer_state {
 struct consumers {
     struct consumer_state *items; /* ascending by name */
     uint32_t count;
-    /* The latest unbroken sequence of log entries in slot 0 that changed only consumers: from run_after + 1 to
-     * run_last. Storing a cursor adds such an entry, which the consumer would then have to confirm in turn. To end
-     * that cycle, a consumer that has confirmed run_after counts as having confirmed run_last. */
+    /* Storing a cursor adds an entry to the log of slot 0, which the consumer would then have to confirm in turn. To
+     * end that cycle, these fields record the latest run of consecutive entries that changed only consumers. For the
+     * entries 11 to 13, run_after is 10 and run_last is 13: whoever has confirmed 10 counts as having confirmed 13. */
     uint64_t run_after, run_last;
 };
 
@@ -92,9 +92,11 @@ struct bytes consumers_list_foreign(const struct consumers *consumers, const str
 /* Returns whether the consumer with this filter and id may have received messages of a selection. A delete or a job
  * waits for the confirmation of such consumers only.
  *
- * It may have if some channel matches both its filter and the selection. The channel need not exist: the consumer
- * may have read it before it was forgotten. If selection_withhold has removed the channel id or prefix, a consumer
- * counts unless the type, the token_prefix or foreign_consumers excludes it. */
+ * That is the case if some channel name matches both the filter and the selection. The channel need not exist: the
+ * consumer may have read it before it was forgotten.
+ *
+ * A finished job may have dropped the channel id or prefix from its selection, which then matches too many consumers.
+ * So the consumers that the job has listed in selection->foreign_consumers (consumers_list_foreign) never count. */
 bool consumer_is_concerned(struct selection filter, uint64_t id, const struct selection *selection);
 /* Returns the log index up to which the consumer has confirmed a slot of the cluster; 0: nothing. A cursor of another
  * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */

@@ -78,18 +78,18 @@ __attribute__((target(CRC_TARGET))) static uint32_t crc32c_hardware(uint32_t crc
 {
     const uint8_t *at = bytes.data;
     size_t left = bytes.len;
-    uint64_t crc_of_words = ~crc;
+    uint64_t wide_crc = ~crc; /* on x86-64, CRC_WORD keeps the 32 bits in a 64-bit register */
 
     for (; left >= 8; left -= 8, at += 8) {
         uint64_t word;
         memcpy(&word, at, sizeof(word));
-        crc_of_words = CRC_WORD(crc_of_words, word);
+        wide_crc = CRC_WORD(wide_crc, word);
     }
 
-    uint32_t crc_of_bytes = (uint32_t)crc_of_words;
+    crc = (uint32_t)wide_crc;
     for (; left > 0; left--, at++)
-        crc_of_bytes = CRC_BYTE(crc_of_bytes, *at);
-    return ~crc_of_bytes;
+        crc = CRC_BYTE(crc, *at);
+    return ~crc;
 }
 #endif
 

@@ -26,9 +26,9 @@ struct holds {
     uint32_t count;           /* at most HOLDS_MAX */
 };
 
-/* Validate a name, a hold, and a list of holds with its order. Names have the same form as those of consumers
- * (consumer_check_name). Errors: ERR_BAD_PARAMETER */
+/* Checks that a name has the form that consumer_check_name describes. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err hold_check_name(struct bytes name, struct why *why);
+/* Checks the name, the filter, the reason and the operator of a hold. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err hold_check(const struct hold *hold, struct why *why);
 /* Checks that a list has at most HOLDS_MAX holds, all valid, with unique names in ascending order.
  * Errors: ERR_BAD_PARAMETER */

@@ -12,14 +12,14 @@
 #include "base/check.h"
 #include "base/hash.h"
 
-enum { KEY_INSIDE = 16, TABLE_MIN = 16 };
+enum { INLINE_KEY_MAX_BYTES = 16, TABLE_SIZE_MIN = 16 };
 static const uint32_t TABLE_EMPTY = 0, TABLE_REMOVED = UINT32_MAX;
 static const uint64_t MAP_HASH_KEY = 0x6c657468656d6170ull;
 
 struct map_entry {
     union {
-        uint8_t inside[KEY_INSIDE];
-        uint8_t *outside; /* owned, when key_len > KEY_INSIDE */
+        uint8_t inline_bytes[INLINE_KEY_MAX_BYTES];
+        uint8_t *allocated; /* owned, when key_len > INLINE_KEY_MAX_BYTES */
     } key;
     uint32_t key_len;
     uint32_t hash;
@@ -27,11 +27,11 @@ struct map_entry {
 };
 
 struct map {
-    struct map_entry *entries; /* owned */
-    size_t len, capacity;      /* with removed entries; capacity is 3/4 of the table */
-    size_t count;              /* without removed entries */
-    uint32_t *table;           /* owned: TABLE_EMPTY, TABLE_REMOVED or entry number + 1 */
-    size_t mask;               /* size of the table - 1; the size is a power of two */
+    struct map_entry *entries;     /* owned */
+    size_t entries_used, capacity; /* with removed entries; capacity is 3/4 of the table */
+    size_t live_count;             /* without removed entries */
+    uint32_t *table;               /* owned: TABLE_EMPTY, TABLE_REMOVED or entry number + 1 */
+    size_t mask;                   /* size of the table - 1; the size is a power of two */
 };
 
 struct map *map_new(void)
@@ -41,15 +41,15 @@ struct map *map_new(void)
 
 static struct bytes entry_key(const struct map_entry *entry)
 {
-    bool is_inside = entry->key_len <= KEY_INSIDE;
-    return bytes_of(is_inside ? entry->key.inside : entry->key.outside, entry->key_len);
+    bool is_inline = entry->key_len <= INLINE_KEY_MAX_BYTES;
+    return bytes_of(is_inline ? entry->key.inline_bytes : entry->key.allocated, entry->key_len);
 }
 
 /* Frees the entry's key, and marks the entry as removed: its value becomes NULL. */
 static void entry_done(struct map_entry *entry)
 {
-    if (entry->key_len > KEY_INSIDE)
-        free(entry->key.outside);
+    if (entry->key_len > INLINE_KEY_MAX_BYTES)
+        free(entry->key.allocated);
     *entry = (struct map_entry){.value = NULL};
 }
 
@@ -58,7 +58,7 @@ void map_free(struct map *map, void (*free_value)(void *value))
     if (map == NULL)
         return;
 
-    for (size_t i = 0; i < map->len; i++) {
+    for (size_t i = 0; i < map->entries_used; i++) {
         void *value = map->entries[i].value; /* NULL for a removed entry */
         entry_done(&map->entries[i]);
         if (value != NULL && free_value != NULL)
@@ -72,7 +72,7 @@ void map_free(struct map *map, void (*free_value)(void *value))
 
 size_t map_count(const struct map *map)
 {
-    return map->count;
+    return map->live_count;
 }
 
 static uint32_t hash_of(struct bytes key)
@@ -83,7 +83,7 @@ static uint32_t hash_of(struct bytes key)
 /* Returns the key's place in the table, or NULL. */
 static uint32_t *find_place(const struct map *map, struct bytes key, uint32_t hash)
 {
-    if (map->count == 0)
+    if (map->live_count == 0)
         return NULL;
 
     /* A search goes on past removed places, because the key may have been stored behind them. */
@@ -111,17 +111,17 @@ static void rebuild(struct map *map)
 {
     /* The table may become 3/4 full before the next rebuild. To leave room for growth, start at half of that: choose a
      * size at which the present entries and the new one fill at most 3/8 of the table. */
-    size_t table_size = TABLE_MIN;
-    while (table_size / 8 * 3 < map->count + 1)
+    size_t table_size = TABLE_SIZE_MIN;
+    while (table_size / 8 * 3 < map->live_count + 1)
         table_size *= 2;
     assert(table_size <= (size_t)1 << 31); /* entry numbers have 32 bits */
 
     /* Close the gaps of removed entries. That changes the entry numbers, so the table is built anew. */
     size_t kept_count = 0;
-    for (size_t i = 0; i < map->len; i++)
+    for (size_t i = 0; i < map->entries_used; i++)
         if (map->entries[i].value != NULL)
             map->entries[kept_count++] = map->entries[i];
-    map->len = kept_count;
+    map->entries_used = kept_count;
 
     map->capacity = table_size / 4 * 3;
     map->entries = alloc_resize(map->entries, map->capacity, sizeof(struct map_entry));
@@ -129,7 +129,7 @@ static void rebuild(struct map *map)
     free(map->table);
     map->table = alloc_array(table_size, sizeof(uint32_t)); /* zeroed: all places are TABLE_EMPTY */
     map->mask = table_size - 1;
-    for (size_t i = 0; i < map->len; i++)
+    for (size_t i = 0; i < map->entries_used; i++)
         table_add(map, map->entries[i].hash, i);
 }
 
@@ -152,21 +152,20 @@ void *map_put(struct map *map, struct bytes key, void *value)
         return old_value;
     }
 
-    /* The key is new, so append an entry. `len` is the used length of the array. Unlike `count`, it includes removed
-     * entries. */
-    if (map->len == map->capacity)
+    /* The key is new, so append an entry. */
+    if (map->entries_used == map->capacity)
         rebuild(map);
 
-    struct map_entry *entry = &map->entries[map->len];
+    struct map_entry *entry = &map->entries[map->entries_used];
     *entry = (struct map_entry){.key_len = (uint32_t)key.len, .hash = hash, .value = value};
-    if (key.len > KEY_INSIDE)
-        entry->key.outside = alloc_copy(key.data, key.len);
+    if (key.len > INLINE_KEY_MAX_BYTES)
+        entry->key.allocated = alloc_copy(key.data, key.len);
     else if (key.len > 0)
-        memcpy(entry->key.inside, key.data, key.len);
+        memcpy(entry->key.inline_bytes, key.data, key.len);
 
-    table_add(map, hash, map->len);
-    map->len++;
-    map->count++;
+    table_add(map, hash, map->entries_used);
+    map->entries_used++;
+    map->live_count++;
     return NULL;
 }
 
@@ -180,7 +179,7 @@ void *map_remove(struct map *map, struct bytes key)
     void *ret = entry->value;
     entry_done(entry);
     *place = TABLE_REMOVED;
-    map->count--;
+    map->live_count--;
     return ret;
 }
 

@@ -47,15 +47,15 @@ static bool has_ip_address(const char *address)
 enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address, struct why *why)
 {
     /* Without "NAME@", the name is the host name up to its first dot. An IP address gives no such name. */
-    const char *at = strchr(text, '@');
-    struct bytes name = bytes_of(text, at != NULL ? (size_t)(at - text) : strcspn(text, ".:"));
-    if (at == NULL && has_ip_address(text))
+    const char *at_sign = strchr(text, '@');
+    struct bytes name = bytes_of(text, at_sign != NULL ? (size_t)(at_sign - text) : strcspn(text, ".:"));
+    if (at_sign == NULL && has_ip_address(text))
         return why_set(why, ERR_BAD_PARAMETER, "'%.100s' has no host name, so it needs a name: NAME@HOST:PORT", text);
     if (!name_is_valid(name))
         return why_set(why, ERR_BAD_PARAMETER, "'%.100s': the name of a node must have " NAME_RULE, text);
 
     memcpy(ret_name, name.data, name.len);
     ret_name[name.len] = '\0';
-    *ret_address = at != NULL ? at + 1 : text;
+    *ret_address = at_sign != NULL ? at_sign + 1 : text;
     return OK;
 }

@@ -11,7 +11,7 @@ enum { NAME_SIZE = 64 }; /* with the NUL; a label of a host name fits */
 #define NAME_RULE "1 to 63 letters, digits, '-' and '_'"
 
 bool name_is_valid(struct bytes name); /* whether it follows NAME_RULE */
-/* Returns the value of a name that is a decimal number from 1 to 65535, or 0 for any other name. */
+/* Returns the value of a name that is a decimal number from 1 to 65535 without leading zeros. Otherwise returns 0. */
 uint64_t name_number(const char *name);
 /* Compares like strcmp, except that names which are numbers (name_number) sort first, by value. */
 int name_compare(const char *a, const char *b);
