@@ -115,8 +115,8 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         put_fields(line, message_fields(&row->body));
         put_totals(line, "total_bytes", "total_digest", &row->totals);
 
-        /* An edited message gets more fields. Its totals above still count its original content. The "excess" is the
-         * correction: the difference in size and hash between the edited content and the original. */
+        /* edit.log_index is 0 unless the message was edited. An edit does not change the totals above. Instead, the row
+         * stores the "excess": the size and hash of the edited content minus those of the original. */
         if (row->edit.log_index != 0) {
             put_u64(line, "edit_index", row->edit.log_index);
             put_totals(line, "excess_bytes", "excess_digest", &row->edit.excess);
@@ -333,11 +333,11 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     if (was_never_used)
         return OK;
 
-    struct msg_check check; /* the digests, and the number of rows of each kind */
+    struct msg_check check;
 
     if (with_rows)
         err = dump_rows(dump, slot, why);
-    if (err == OK)
+    if (err == OK) /* read all rows, to count them and to compute their digest anew */
         err = msg_recompute(dump->msg, slot, &check, why);
     if (err != OK)
         return err;
@@ -362,7 +362,7 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     put_u64(line, "deleted_ranges", check.deleted_ranges);
     put_u64(line, "delete_records", check.delete_records);
     put_u64(line, "dedup_rows", check.dedup_rows);
-    put_u64(line, "floor", state.floor); /* the slot has a record of every delete above this log index */
+    put_u64(line, "floor", state.floor); /* delete records up to this log index may have been removed */
     put_u64(line, "log_base", base_index);
     put_u64(line, "log_last", last_index);
     buf_append_string(line, "}");

@@ -78,6 +78,8 @@ static int run_printing_action(const struct config *config, enum config_action a
 {
     struct buf text = BUF_INIT;
     struct why why = {0};
+
+    /* The options were validated when they were loaded. --check-config also checks the files that they name. */
     if (action == CONFIG_CHECK && setup_check_files(config, SETUP_ALLOW_EXPIRED, &why) != OK) {
         fprintf(stderr, "lethed: %s\n", why.text);
         return LETHED_BAD_INPUT;
@@ -91,7 +93,7 @@ static int run_printing_action(const struct config *config, enum config_action a
         config_print_annotated(&text); /* --print-config --annotated */
     else if (action == CONFIG_PRINT)
         config_print(config, &text);
-    else
+    else /* CONFIG_CHECK */
         buf_append_string(&text, "the configuration is valid\n");
 
     for (size_t i = 0; i < config->warnings.count; i++)
@@ -113,12 +115,13 @@ static void restart_process(char **argv)
 /* The node calls this when it cannot continue. Ends the process, or restarts it. arg is argv. May run on any thread. */
 static void on_fatal(enum err err, const char *text, void *arg)
 {
-    /* ERR_REPLACED: a restored cluster and its old one both run, and this node is of the one that must stop. Only an
-     * operator can help, so exit with the code after which systemd does not restart the node. */
+    /* ERR_REPLACED: a cluster was restored from a backup while the original still runs. They must not both serve, so
+     * this node stops. A restart would not help, and systemd attempts none after this exit code. */
     if (err == ERR_REPLACED)
         _exit(LETHED_BAD_INPUT);
 
-    /* ERR_REOPEN: the store has met a damaged file, and refuses all writes until it is opened again. */
+    /* ERR_REOPEN: the store has met a damaged file, and refuses all writes until it is opened again. The new process
+     * does that. restart_process returns only if it has failed. */
     if (err == ERR_REOPEN) {
         log_error("lethed", "a table is damaged: restarting the process without compactions", "detail=%s",
                   LOG_QUOTED(text));
@@ -217,7 +220,7 @@ static void stop_http_and_node(struct running *running)
 
     /* The HTTP server stops first, because its open requests still need the node. */
     http_stop(running->http, REPLIES_TIMEOUT_MS);
-    config_view_free(running->config_view);
+    config_view_free(running->config_view); /* the server has borrowed it until now */
     node_stop(running->node, timeout_ms);
 
     /* The shutdown has finished in time: end the watchdog. */
@@ -239,9 +242,9 @@ static enum err start_node(struct running *running, struct node_member *members,
     struct node_options options = setup_node(running->config, members);
     enum err err = node_start(&options, &running->node, why);
 
-    /* Normally that is all. But ERR_WRONG_IDENTITY can mean that the data directory has another cluster name or slot
-     * count than the configuration. That happens when an operator starts a spare node on a restored backup. If the node
-     * runs alone, setup_adopt_stored_cluster copies both values from the directory into the configuration, for a second try. */
+    /* An operator may start a single node on a restored backup without configuring the backup's cluster name and slot
+     * count. The defaults then do not match the data directory, which gives ERR_WRONG_IDENTITY. In that case, copy both
+     * values from the directory into the configuration, and try once more. */
     if (err != ERR_WRONG_IDENTITY || !setup_adopt_stored_cluster(running->config))
         return err;
 
@@ -260,7 +263,7 @@ static int run_daemon(int argc, char **argv, struct config *config)
     struct running running = {.argc = argc, .argv = argv, .config = config};
     struct why why = {0};
 
-    /* The view is what GET /v1/admin/config shows. No changed configuration (`next`) awaits a restart yet. */
+    /* Prepare what GET /v1/admin/config shows. */
     running.config_view = config_view_new(config, /* next */ NULL);
     setup_log(config);
     for (size_t i = 0; i < config->warnings.count; i++)

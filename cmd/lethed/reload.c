@@ -116,7 +116,7 @@ static enum err load_set(struct running *running, enum file_set set, struct why 
         return http_reload_tokens(running->http, why);
     if (set == FILES_HTTP_TLS)
         return http_reload_certificate(running->http, why);
-    return node_reload(running->node, why);
+    return node_reload(running->node, why); /* FILES_CLUSTER_TLS */
 }
 
 /* Loads a set of files, and records its stamp as the one in use. The stamp is taken first, so that the next poll
@@ -140,8 +140,8 @@ void reload_record_file_stamps(struct running *running)
     }
 }
 
-/* Polls one set of files, and loads it if it has changed. An error makes the caller show an alarm to the operator,
- * which says that outdated files are in use. OK ends that alarm. */
+/* Polls one set of files, and loads it once it has changed and then stayed the same for one poll. Returns an error if
+ * the operator must be told that outdated files are in use: the caller shows an alarm until a poll returns OK. */
 static enum err poll_set(struct running *running, enum file_set set, struct why *why)
 {
     enum { CHANGES_IN_A_ROW_MAX = 5 };
@@ -158,9 +158,9 @@ static enum err poll_set(struct running *running, enum file_set set, struct why 
 
     /* The files are still changing, so wait for the next poll. That needs no alarm, except in two cases:
      * - An earlier version of the files was invalid. Its alarm must last until a valid version is loaded.
-     * - The files change at every poll, so they would never be loaded. */
-    bool has_failed_since_load =
-        watch->logged_failure_stamp != watch->loaded_stamp; /* a successful load makes them equal */
+     * - The files change at every poll, so they would never be loaded.
+     * A successful load makes the two stamps below equal. They differ once the caller has logged a failure. */
+    bool has_failed_since_load = watch->logged_failure_stamp != watch->loaded_stamp;
     if (has_failed_since_load || watch->changes_in_a_row > CHANGES_IN_A_ROW_MAX)
         return why_set(why, ERR_BUSY, "the files are still changing");
     return OK;
@@ -179,7 +179,8 @@ void reload_changed_files(struct running *running)
         buf_printf(&alarm_text, "%sthe old files of '%s' stay in use until you correct the new ones: %s",
                    alarm_text.len > 0 ? "; " : "", option_names[set], why.text);
 
-        /* Invalid files fail again at every poll. Log each version only once, when it has stopped changing. */
+        /* Invalid files fail again at every poll. Log each version only once, when it has stopped changing. poll_set
+         * has just updated `watch`, so polled_stamp identifies the version that is on disk now. */
         bool is_still_changing = watch->changes_in_a_row > 0;
         bool is_logged_already = watch->polled_stamp == watch->logged_failure_stamp;
         if (is_still_changing || is_logged_already)
@@ -214,7 +215,7 @@ static enum err load_all_sets(struct running *running, struct why *why)
 static enum err apply_config(struct running *running, struct why *why)
 {
     struct http_options http = setup_http(running->config);
-    struct node_options node = setup_node(running->config, /* members */ NULL);
+    struct node_options node = setup_node(running->config, /* members: not reloadable */ NULL);
     enum err err = load_all_sets(running, why);
     if (err != OK)
         return err;

@@ -20,11 +20,10 @@ enum file_set { FILES_TOKENS, FILES_HTTP_TLS, FILES_CLUSTER_TLS, FILE_SETS };
 
 /* Tracks changes of one set of files by its stamp, which is a hash of their inodes, sizes and change times. */
 struct file_watch {
-    uint64_t loaded_stamp; /* of the files in use */
-    uint64_t polled_stamp; /* of the files at the last poll */
-    uint64_t
-        logged_failure_stamp;  /* of the last files whose failure was logged; equal to loaded_stamp if there are none */
-    unsigned changes_in_a_row; /* consecutive polls that have found a new stamp */
+    uint64_t loaded_stamp;         /* of the files in use */
+    uint64_t polled_stamp;         /* of the files at the last poll */
+    uint64_t logged_failure_stamp; /* of the last files that failed; loaded_stamp if none have since the load */
+    unsigned changes_in_a_row;     /* consecutive polls that have found a new stamp */
 };
 
 /* The parts of a running daemon. argc and argv are kept, because a reload parses the flags again. */

@@ -37,8 +37,8 @@ static enum err check_data_dir(const struct config *now, const struct config *ne
     if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which this user may not change", next->data_dir);
 
-    /* A node that runs alone need not be compared: it may change its name, and at a start takes cluster_id and
-     * slot_count from its data directory. */
+    /* Skip the comparison for a node that runs alone. Such a node may change its name. It also adopts cluster_id and
+     * slot_count from its data directory unless they are configured, so `now` and `next` may rightly differ. */
     if (now->members_count == 0)
         return OK;
     if (next->members_count == 0)
@@ -96,7 +96,7 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     return err;
 }
 
-/* Checks that none of the other LISTEN_OPTIONS_COUNT addresses in `wanted` has the port of wanted[at]. The hosts are not
+/* Checks that no other address in the array `wanted` has the port of wanted[at]. The hosts are not
  * compared, because two can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. */
 static enum err check_port_is_unique(const struct listen_option *wanted, size_t at, struct why *why)
 {

@@ -133,11 +133,11 @@ static void catch_signals_for_cleanup(void)
     /* signal() returns the old handler. If SIGHUP was ignored, as under nohup, it stays so. */
     if (signal(SIGHUP, SIG_IGN) != SIG_IGN)
         (void)sigaction(SIGHUP, &action, NULL);
-    (void)signal(SIGPIPE, SIG_IGN);
+    (void)signal(SIGPIPE, SIG_IGN); /* a closed output pipe must not kill the process either */
 }
 
-/* The restore calls this often while it works. Shows the progress every PROGRESS_INTERVAL_MS. Returns false, which stops the
- * restore, after a signal. */
+/* The restore calls this often while it works. Shows the progress every PROGRESS_INTERVAL_MS. Returns false, which
+ * stops the restore, after a signal. */
 static bool on_progress(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg)
 {
     static const char *const verbs[] = {
@@ -207,7 +207,7 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
     char line[16] = "";
     FILE *terminal = isatty(STDIN_FILENO) == 1 ? stdin : NULL;
 
-    (void)fflush(stdout);
+    (void)fflush(stdout); /* show the plan, which the caller has printed, before the question */
     if (arguments->skips_confirmation)
         return OK;
     if (arguments->has_stdin_source)
@@ -237,9 +237,8 @@ static void print_losses(const struct restore_report *report)
         printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
                lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
 
-    /* Besides messages, a slot stores the history of its deletes and jobs, and the users who may not send. In these
-     * slots, the older records may be lost, because only a missing or damaged backup has them. print_slots completes
-     * the sentence: "... has for slots 4-6." */
+    /* Besides messages, a slot stores the history of its deletes and jobs, and the users who may not send. The older
+     * ones of these records may be lost too. print_slots ends the sentence with, for example, "slots 4-6." */
     if (report->without_old_records.count > 0)
         print_slots("Lost: the blocked users, jobs and delete records that only a missing or damaged backup has for",
                     &report->without_old_records);
@@ -278,11 +277,13 @@ static void print_report(const struct arguments *arguments, const struct restore
     else
         printf("The restore is complete up to %s.\n", time_text(report->known_ms).text);
 
+    /* report->spread is the result of the step that makes the slots agree on what they share, such as jobs. */
     if (report->spread.jobs_cancelled > 0)
         printf("%u jobs had not reached all slots of the sources, and are now cancelled: see 'lethectl job list', and "
                "repeat them.\n",
                report->spread.jobs_cancelled);
 
+    /* Seqs are skipped so that no new message gets the seq of one that was written after the backup, and is lost. */
     printf("The new cluster has the identity %s. Each channel skips at least %" PRIu64 " seqs.\n"
            "If the old cluster still serves, do not start this directory as one of its nodes. A node that has lost\n"
            "its data needs no restore: start it empty, and it gets its data from the others.\n"
@@ -383,7 +384,7 @@ int lethed_restore(int argc, char **argv)
 
     if (err == OK)
         return LETHED_OK;
-    (void)fflush(stdout);
+    (void)fflush(stdout); /* so that the error is the last thing shown */
     fprintf(stderr, "lethed restore: %s\nlethed restore: nothing was restored\n", why.text);
 
     return err == ERR_BAD_PARAMETER ? LETHED_BAD_INPUT : LETHED_FAILED;

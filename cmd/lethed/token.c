@@ -91,7 +91,8 @@ static enum err add_line_to_file(const char *path, const char *name, struct byte
     return err;
 }
 
-/* Creates a token, or reads one, and stores or prints its line. */
+/* Generates a token, or reads one with --stdin. Adds its line to the tokens file, or prints the line if there is no
+ * --file. A generated token is printed too, because the user cannot get it from the hash in the line. */
 static enum err create_token(const struct token_options *options, struct why *why)
 {
     struct buf line = BUF_INIT;

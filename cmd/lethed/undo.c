@@ -46,8 +46,8 @@ enum err undo_ids_add(struct undo_ids *ids, struct bytes id, struct why *why)
     return OK;
 }
 
-/* Adds the id from a delete record in JSON. Refuses an erasure or an edit. The restore would refuse them too, but
- * perhaps only after hours. */
+/* Adds the id from a record of the delete log in JSON. That log also lists erasures and edits, which cannot be undone.
+ * They are refused here, because the restore itself may notice them only after hours. */
 static enum err add_record(struct undo_ids *ids, const struct jvalue *record, struct why *why)
 {
     const struct jvalue *id = jvalue_find(record, "delete_id"), *erase = jvalue_find(record, "erase");
@@ -154,7 +154,7 @@ static void print_channel(struct channel channel)
     print_sanitized(channel.id);
 }
 
-/* Prints why the undo could not bring these messages back. */
+/* Prints why the undo has left a group of messages deleted. "Also asked for" refers to their deletion. */
 static void print_reason(const struct msg_kept *kept)
 {
     switch (kept->reason) {
