@@ -47,7 +47,7 @@ static void start_workers(struct import *import, size_t count)
         /* There are two batches, so that the main thread can fill one while the worker sends the other. */
         worker->filling = alloc_zero(sizeof(struct import_batch));
         worker->spare = alloc_zero(sizeof(struct import_batch));
-        worker->sent_max = BATCH_MAX_MESSAGES;
+        worker->max_items_per_request = BATCH_MAX_MESSAGES;
         client_reply_init(&worker->reply);
         arena_init(&worker->arena);
 
@@ -67,7 +67,7 @@ static void free_settings(struct deferred_settings *list)
 
 static void free_target(void *target)
 {
-    import_free_stored(target);
+    import_free_fingerprints(target);
     free(target);
 }
 
@@ -91,7 +91,7 @@ static void end_workers(struct import *import)
             free(batches[i]);
         }
 
-        free_settings(&worker->limits);
+        free_settings(&worker->retention_limits);
         client_free(worker->client);
         client_reply_done(&worker->reply);
         arena_done(&worker->arena);
@@ -137,7 +137,7 @@ static int run_import(struct import *import)
 
     /* Each worker has set the limits of its own channels. The retention rules and blocked users remain. They are not
      * set if a line has failed, because they could delete or refuse its message when the user imports it again. */
-    import_apply_settings(import, import->ctl->client, &import->settings,
+    import_apply_settings(import, import->ctl->client, &import->cluster_settings,
                           /* has_failed_lines */ import->counts[FAILED] > 0);
 
     client_progress_end(&import->progress, progress_of(import));
@@ -148,7 +148,7 @@ static int run_import(struct import *import)
     arena_done(&import->arena);
     map_free(import->targets, free_target);
     map_free(import->blocked_users, NULL);
-    free_settings(&import->settings);
+    free_settings(&import->cluster_settings);
     free(import->strays.lines);
     buf_done(&import->text);
     return code;

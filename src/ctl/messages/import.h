@@ -45,7 +45,7 @@ struct import_item {
     struct fingerprint fingerprint;
     uint64_t time_ms;         /* 0: none */
     bool is_hole, is_retimed; /* is_retimed: the import has given the line another time than its own */
-    bool is_blocked;          /* the sender is blocked; set only in a dry run */
+    bool is_sender_blocked;   /* set only in a dry run */
     bool is_settled;          /* the line's outcome has been counted */
 };
 
@@ -67,10 +67,10 @@ struct import_target {
     struct import_target *next;
     uint64_t last_seq; /* the last seq so far, assuming that the channel was empty before the import */
     struct import_position import_position;
-    uint64_t last_line;                          /* the number of its last line with a message or a hole */
-    struct waiting_line *waiting, *last_waiting; /* owned */
-    bool has_flushed;                            /* `waiting` has been flushed once */
-    uint64_t first_ms;                           /* its first timestamp; 0: none yet */
+    uint64_t last_line;                                /* the number of its last line with a message or a hole */
+    struct waiting_line *first_waiting, *last_waiting; /* owned */
+    bool has_flushed;                                  /* flush_waiting has run for this channel */
+    uint64_t first_ms;                                 /* its first timestamp; 0: none yet */
     /* The number of the stray line on which import_position depends. 0: none. */
     uint64_t stray_line;
     uint64_t stray_max_ms;    /* the latest time that such a line can have in this channel; 0: not known yet */
@@ -78,16 +78,16 @@ struct import_target {
 
     /* Used only by the worker's thread: */
     uint64_t failed_line; /* the failed line that has stopped the channel; 0: none */
-    /* Owned; of the server's messages, to compare lines with (add_stored). NULL: not fetched. */
+    /* Owned; of the server's messages, to compare lines with (add_stored_fingerprint). NULL: not fetched. */
     struct map *stored_fingerprints;
     /* The end of the channel on the server: its last seq, last timestamp and import position. It is fetched before
      * stored_fingerprints, so that these cover all messages up to this end. A dry run advances last_seq as if it had
      * stored the lines. */
     struct {
-        bool is_read;
+        bool is_fetched;
         uint64_t last_seq, last_ms;
         struct import_position import_position;
-    } end;
+    } server_end;
     char id[];
 };
 
@@ -112,11 +112,21 @@ struct deferred_settings {
 
 /* The outcome of a line:
  * - STORED: a new message.
- * - OTHER_STORED: a new hole or setting.
- * - KNOWN: the server already had the line.
+ * - HOLE_OR_SETTING_STORED: a new line that is not a message.
+ * - DUPLICATE: the server already had the line.
  * - RETIMED to BLOCKED: the array `notes` in import_results.c explains them.
- * A RETIMED line is also counted as STORED, and a DIFFERENT line as KNOWN. */
-enum outcome { STORED, OTHER_STORED, KNOWN, FAILED, RETIMED, DIFFERENT, DELETED, BLOCKED, OUTCOMES };
+ * A RETIMED line is also counted as STORED, and a PAYLOAD_DIFFERS line as DUPLICATE. */
+enum outcome {
+    STORED,
+    HOLE_OR_SETTING_STORED,
+    DUPLICATE,
+    FAILED,
+    RETIMED,
+    PAYLOAD_DIFFERS,
+    DELETED,
+    BLOCKED,
+    OUTCOMES
+};
 
 /* A thread with its own connection. It has two batches: the main thread fills one, while the worker sends the other. */
 struct import_worker {
@@ -128,11 +138,11 @@ struct import_worker {
     struct import_batch *handed_over, *spare;
     /* The lines with retention limits for this worker's channels. The main thread fills the list; the worker applies
      * it after import->has_input_ended is set. */
-    struct deferred_settings limits;
+    struct deferred_settings retention_limits;
 
     /* Used only by the worker's thread: */
     struct import_item *sent[BATCH_MAX_MESSAGES]; /* the items of the current request */
-    size_t sent_count, sent_max;                  /* sent_max: the most items that the next request may have */
+    size_t sent_count, max_items_per_request;
     struct buf body, problem;
     struct client_reply reply;
     struct arena arena;
@@ -153,12 +163,12 @@ struct import {
     const struct ctl_channel *fixed_channel;          /* the channel given by --channel, or NULL */
     struct map *blocked_users;                        /* owned; in a dry run, the blocked users */
     size_t waiting_bytes;                             /* the memory of the waiting lines of all targets */
-    struct deferred_settings settings;
+    struct deferred_settings cluster_settings;        /* retention rules and blocked users */
     struct {
         uint64_t *lines; /* owned; the failed lines whose channel is unknown */
         uint32_t count, capacity;
     } strays;
-    uint64_t last_sent_line; /* the last line without a seq that was given to a worker */
+    uint64_t last_sent_line_without_seq; /* a line counts as sent once it is in a batch */
     /* Consecutive lines that were not sent because line unsent_stray_line has failed, and that are not reported
      * yet. If start is 0, there are none. */
     struct range unsent;
@@ -170,7 +180,7 @@ struct import {
     struct mutex mutex;
     struct cond changed;
     bool has_input_ended, has_stopped;
-    int code; /* the exit code of the first failure */
+    int exit_code; /* of the first failure */
     uint64_t counts[OUTCOMES];
 };
 
@@ -196,14 +206,14 @@ static inline uint64_t progress_of(const struct import *import)
 void import_stop(struct import *import, int code);
 bool import_has_stopped(struct import *import);
 /* Counts the outcome of the line with this number. A dry run also prints the note of that outcome, if it has one. */
-void import_count(struct import *import, uint64_t line, enum outcome outcome);
+void import_count_outcome(struct import *import, uint64_t line, enum outcome outcome);
 /* Counts the lines from first to last as failed, and prints the reason. */
 void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int code, const char *text);
 /* Sleeps before a retry. After RETRIES_MAX attempts, stops the import instead, and prints `problem` as the last
  * error of this line. */
 void import_pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem);
 /* Whether a request that failed with this HTTP status should be retried. Status 0 means that there was no reply. */
-bool import_is_transient(int status);
+bool import_is_transient_status(int status);
 /* Prints the totals after the workers have ended. Returns the exit code. */
 int import_report(struct import *import, uint64_t started_ms);
 
@@ -211,17 +221,18 @@ int import_report(struct import *import, uint64_t started_ms);
 
 /* Computes the fingerprint of an input line, or of a message fetched from the server. */
 struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena);
-void import_free_stored(struct import_target *target);
-/* Reads the end of item's channel from the server into item->target->end. Returns false if the import has stopped,
+void import_free_fingerprints(struct import_target *target);
+/* Reads the end of item's channel from the server into item->target->server_end. Returns false if the import has stopped,
  * or the line has failed. */
-bool import_read_channel_end(struct import_worker *worker, struct import_item *item);
+bool import_fetch_server_end(struct import_worker *worker, struct import_item *item);
 /* Counts the outcome of a line, which is then not sent again. */
 void import_settle(struct import_worker *worker, struct import_item *item, enum outcome outcome);
-/* Decides the outcome of a line that the server has skipped because of its import position. The outcome is KNOWN or
- * DIFFERENT if a stored message matches. Otherwise it is DELETED: a deleted message leaves nothing to compare with. */
-void import_settle_old(struct import_worker *worker, struct import_item *item);
+/* Decides the outcome of a line that the server has skipped because of its import position. The outcome is DUPLICATE or
+ * PAYLOAD_DIFFERS if a stored message matches. Otherwise it is DELETED: a deleted message leaves nothing to compare with. */
+void import_settle_skipped(struct import_worker *worker, struct import_item *item);
 /* Decides the outcome of a line that was new to the server. stored_ms: the time that its message has there. */
-void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_blocked, uint64_t stored_ms);
+void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_sender_blocked,
+                       uint64_t stored_ms);
 /* In a dry run, predicts and counts the outcome of a line whose form the server has accepted. */
 void import_predict(struct import_worker *worker, struct import_item *item);
 

@@ -10,7 +10,7 @@
  *   timestamp appeared. The server stores only lines after the highest position that it has seen.
  * - A fingerprint has two hashes of a message. id_hash covers its sender and its client_msg_no (an optional id that the
  *   sender gives it), and content_hash covers its sender and its payload.
- * - target->stored_fingerprints is for the server's messages, and target->end says where the channel ends there. */
+ * - target->stored_fingerprints is for the server's messages, and target->server_end says where the channel ends there. */
 #include "ctl/messages/import.h"
 
 #include "base/hash.h"
@@ -77,7 +77,7 @@ static struct jvalue *get_with_retries(struct import_worker *worker, struct impo
         else
             client_print_problem(status, buf_bytes(&reply.body), &worker->problem);
 
-        if (!import_is_transient(status)) {
+        if (!import_is_transient_status(status)) {
             fail_unreadable(worker, item);
             break;
         }
@@ -89,9 +89,9 @@ static struct jvalue *get_with_retries(struct import_worker *worker, struct impo
     return ret;
 }
 
-/* The callback of read_stored: adds a message of the server to target->stored_fingerprints. The values of that map are
+/* The callback of fetch_stored_fingerprints: adds a message of the server to target->stored_fingerprints. The values of that map are
  * numbers, cast to pointers. */
-static void add_stored(const struct ctl_item *page_item, void *arg)
+static void add_stored_fingerprint(const struct ctl_item *page_item, void *arg)
 {
     struct import_target *target = arg;
     if (page_item->gap != NULL) /* a hole */
@@ -110,7 +110,7 @@ static void add_stored(const struct ctl_item *page_item, void *arg)
     map_put_u64(stored, fingerprint.content_hash, (void *)(equal_count + 1));
 }
 
-void import_free_stored(struct import_target *target)
+void import_free_fingerprints(struct import_target *target)
 {
     map_free(target->stored_fingerprints, NULL);
     target->stored_fingerprints = NULL;
@@ -119,11 +119,11 @@ void import_free_stored(struct import_target *target)
 /* Fetches the messages of item's channel page by page, and fills target->stored_fingerprints. This item and the later
  * lines of the channel can then be compared with what the server has. Returns false if the import has stopped, or the
  * server has refused a request. */
-static bool read_stored(struct import_worker *worker, struct import_item *item)
+static bool fetch_stored_fingerprints(struct import_worker *worker, struct import_item *item)
 {
     item->target->stored_fingerprints = map_new();
     uint64_t from_seq = 1;
-    for (bool more = true; more;) {
+    for (bool has_next_page = true; has_next_page;) {
         struct buf path = BUF_INIT;
         ctl_channel_path(&item->target->channel, "/messages", &path);
         client_url_append_query_u64(&path, "start_seq", from_seq);
@@ -137,16 +137,17 @@ static bool read_stored(struct import_worker *worker, struct import_item *item)
         if (page == NULL)
             return false;
 
-        uint64_t next_seq = ctl_each_seq(page, from_seq, add_stored, item->target);
-        more = client_json_bool(page, "more", false) && next_seq > from_seq; /* never ask for the same page twice */
+        uint64_t next_seq = ctl_each_seq(page, from_seq, add_stored_fingerprint, item->target);
+        has_next_page =
+            client_json_bool(page, "more", false) && next_seq > from_seq; /* never ask for the same page twice */
         from_seq = next_seq;
         client_json_free(page);
-        arena_clear(&worker->arena); /* add_stored has used it */
+        arena_clear(&worker->arena); /* add_stored_fingerprint has used it */
     }
     return true;
 }
 
-bool import_read_channel_end(struct import_worker *worker, struct import_item *item)
+bool import_fetch_server_end(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
     struct buf path = BUF_INIT;
@@ -155,25 +156,25 @@ bool import_read_channel_end(struct import_worker *worker, struct import_item *i
 
     /* If the request has failed, channel is NULL, and all numbers become 0. */
     const struct jvalue *position = client_json_find(channel, "import_position");
-    target->end.is_read = channel != NULL;
-    target->end.last_seq = client_json_u64(channel, "last_seq", 0);
-    target->end.last_ms = client_json_u64(channel, "last_timestamp", 0);
-    target->end.import_position =
+    target->server_end.is_fetched = channel != NULL;
+    target->server_end.last_seq = client_json_u64(channel, "last_seq", 0);
+    target->server_end.last_ms = client_json_u64(channel, "last_timestamp", 0);
+    target->server_end.import_position =
         (struct import_position){client_json_u64(position, "timestamp", 0), client_json_u64(position, "count", 0)};
     client_json_free(channel);
-    return target->end.is_read;
+    return target->server_end.is_fetched;
 }
 
 void import_settle(struct import_worker *worker, struct import_item *item, enum outcome outcome)
 {
     item->is_settled = true;
-    import_count(worker->import, item->line, outcome);
+    import_count_outcome(worker->import, item->line, outcome);
 }
 
 /* The server skips a line by its import position alone. To tell the user whether the server really has the message,
  * this function looks for the line in `stored`, the fingerprints of the server's messages. Returns:
- * - KNOWN if the message is there;
- * - DIFFERENT if the message with the line's client_msg_no has another payload;
+ * - DUPLICATE if the message is there;
+ * - PAYLOAD_DIFFERS if the message with the line's client_msg_no has another payload;
  * - DELETED if nothing matches. The message is then assumed to have been imported, and deleted since.
  * The values of the map are numbers, cast to pointers. */
 static enum outcome match_stored(struct map *stored, struct fingerprint line)
@@ -183,7 +184,7 @@ static enum outcome match_stored(struct map *stored, struct fingerprint line)
         uintptr_t stored_content_hash = (uintptr_t)map_find_u64(stored, line.id_hash);
         if (stored_content_hash == 0)
             return DELETED;
-        return stored_content_hash == (uintptr_t)line.content_hash ? KNOWN : DIFFERENT;
+        return stored_content_hash == (uintptr_t)line.content_hash ? DUPLICATE : PAYLOAD_DIFFERS;
     }
 
     /* For the others, it leads from a content_hash to the number of such messages. Each match uses up one of them: if
@@ -195,46 +196,47 @@ static enum outcome match_stored(struct map *stored, struct fingerprint line)
         map_remove_u64(stored, line.content_hash);
     else
         map_put_u64(stored, line.content_hash, (void *)(unmatched_count - 1));
-    return KNOWN;
+    return DUPLICATE;
 }
 
-void import_settle_old(struct import_worker *worker, struct import_item *item)
+void import_settle_skipped(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
 
-    /* The server has skipped this line, so its import position has reached the line. target->end has our copy of that
+    /* The server has skipped this line, so its import position has reached the line. target->server_end has our copy of that
      * position. If the copy is still before the line, it was never read, or the server has stored more since, for
      * example in a request whose reply was lost. The fingerprints may then lack this line's message, so both are read
      * again. A dry run stores nothing, and keeps its copy. */
-    bool is_beyond_known_end = import_position_is_after(item->import_position, target->end.import_position);
+    bool is_beyond_known_end = import_position_is_after(item->import_position, target->server_end.import_position);
     if (is_beyond_known_end && !import_is_dry_run(worker->import)) {
-        import_free_stored(target);
-        if (!import_read_channel_end(worker, item))
+        import_free_fingerprints(target);
+        if (!import_fetch_server_end(worker, item))
             return;
     }
 
-    if (target->stored_fingerprints == NULL && !read_stored(worker, item))
+    if (target->stored_fingerprints == NULL && !fetch_stored_fingerprints(worker, item))
         return;
     import_settle(worker, item, match_stored(target->stored_fingerprints, item->fingerprint));
 }
 
-/* Returns the outcome of a line that was new to the server. is_blocked: its sender is blocked, so that it was not
+/* Returns the outcome of a line that was new to the server. is_sender_blocked: its sender is blocked, so that it was not
  * stored. stored_ms: the time that its message has on the server. */
-static enum outcome outcome_of_new(const struct import_item *item, bool is_blocked, uint64_t stored_ms)
+static enum outcome outcome_of_new(const struct import_item *item, bool is_sender_blocked, uint64_t stored_ms)
 {
     if (item->is_hole)
-        return OTHER_STORED;
-    if (is_blocked)
+        return HOLE_OR_SETTING_STORED;
+    if (is_sender_blocked)
         return BLOCKED;
     if (item->is_retimed || stored_ms != item->time_ms)
         return RETIMED;
     return STORED;
 }
 
-void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_blocked, uint64_t stored_ms)
+void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_sender_blocked,
+                       uint64_t stored_ms)
 {
-    import_free_stored(item->target); /* the fetched messages lack this new one */
-    import_settle(worker, item, outcome_of_new(item, is_blocked, stored_ms));
+    import_free_fingerprints(item->target); /* the fetched messages lack this new one */
+    import_settle(worker, item, outcome_of_new(item, is_sender_blocked, stored_ms));
 }
 
 /* Whether the line comes after the end of its channel on the server. */
@@ -242,21 +244,21 @@ static bool is_new(const struct import_item *item)
 {
     const struct import_target *target = item->target;
     if (import_has_seq(item))
-        return item->seqs.end > target->end.last_seq;
-    return import_position_is_after(item->import_position, target->end.import_position);
+        return item->seqs.end > target->server_end.last_seq;
+    return import_position_is_after(item->import_position, target->server_end.import_position);
 }
 
 /* For a dry run: returns why the server would refuse a new line, or NULL. */
 static const char *predict_refusal(const struct import_item *item)
 {
     const struct import_target *target = item->target;
-    if (item->seqs.start > target->end.last_seq + 1)
+    if (item->seqs.start > target->server_end.last_seq + 1)
         return "its seq is not the next one";
     if (item->time_ms > clock_wall_ms())
         return "'timestamp' is in the future";
 
     /* If a line without a seq is too early, the server gives it a later time instead of refusing it. */
-    bool goes_back_in_time = item->time_ms != 0 && item->time_ms < target->end.last_ms;
+    bool goes_back_in_time = item->time_ms != 0 && item->time_ms < target->server_end.last_ms;
     if (goes_back_in_time && import_has_seq(item))
         return "'timestamp' is before that of the last message of the channel";
     return NULL;
@@ -270,7 +272,7 @@ static void predict_new(struct import_worker *worker, struct import_item *item)
 
     /* Pretend that the line is stored, because the seq of the next line is checked against last_seq. Do so even for a
      * refused line, or all lines after it would be reported as having the wrong seq. */
-    target->end.last_seq = import_has_seq(item) ? item->seqs.end : target->end.last_seq + 1;
+    target->server_end.last_seq = import_has_seq(item) ? item->seqs.end : target->server_end.last_seq + 1;
 
     if (refusal != NULL) {
         item->is_settled = true;
@@ -279,19 +281,19 @@ static void predict_new(struct import_worker *worker, struct import_item *item)
     }
 
     /* The server gives no message a time before that of the channel's last one. */
-    uint64_t stored_ms = MAX(item->time_ms, target->end.last_ms);
-    import_settle_new(worker, item, item->is_blocked, stored_ms);
+    uint64_t stored_ms = MAX(item->time_ms, target->server_end.last_ms);
+    import_settle_new(worker, item, item->is_sender_blocked, stored_ms);
 }
 
 void import_predict(struct import_worker *worker, struct import_item *item)
 {
-    if (!item->target->end.is_read && !import_read_channel_end(worker, item))
+    if (!item->target->server_end.is_fetched && !import_fetch_server_end(worker, item))
         return;
 
     if (is_new(item))
         predict_new(worker, item);
     else if (item->is_hole)
-        import_settle(worker, item, KNOWN);
+        import_settle(worker, item, DUPLICATE);
     else
-        import_settle_old(worker, item);
+        import_settle_skipped(worker, item);
 }

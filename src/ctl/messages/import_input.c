@@ -124,8 +124,8 @@ static bool is_omitted_from_request(const struct import *import, const struct im
 
 /* Writes the line's JSON object for the request into the empty buffer `out`, and adds its import position. The
  * closing brace is left out, because add_to_batch may still add a timestamp. */
-static void write_members(struct import *import, const struct jvalue *line, const struct import_item *item,
-                          struct buf *out)
+static void write_request_object(struct import *import, const struct jvalue *line, const struct import_item *item,
+                                 struct buf *out)
 {
     buf_append_string(out, "{");
     JSON_EACH (member, line) {
@@ -167,7 +167,7 @@ static void report_unsent(struct import *import)
 
 /* Records that a line is not sent, because a stray line has stopped its channel. Consecutive lines with the same
  * cause are collected in import->unsent, so that they get one report. */
-static void leave_unsent(struct import *import, const struct import_item *item)
+static void fail_because_of_stray(struct import *import, const struct import_item *item)
 {
     uint64_t stray_line = item->target->stray_line;
     bool extends_range = import->unsent.end + 1 == item->line && import->unsent_stray_line == stray_line;
@@ -204,7 +204,7 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
     /* For the final report, which tells the user how to correct each stray line. If a line without a seq was sent from
      * below a stray line, the stray line can no longer be corrected in its place. */
     if (!import_has_seq(&item))
-        import->last_sent_line = MAX(import->last_sent_line, item.line);
+        import->last_sent_line_without_seq = MAX(import->last_sent_line_without_seq, item.line);
     return true;
 }
 
@@ -220,19 +220,19 @@ static bool flush_waiting(struct import *import, struct import_target *target)
      * They are reported as failed, and so are all further lines of the channel. */
     target->is_stopped_by_stray = target->stray_line != 0;
 
-    while (target->waiting != NULL) {
-        struct waiting_line *waiting = target->waiting;
+    while (target->first_waiting != NULL) {
+        struct waiting_line *waiting = target->first_waiting;
 
         /* A message that came before the channel's first timestamp has no time yet, and takes that one. */
         if (waiting->item.is_retimed && waiting->item.time_ms == 0)
             waiting->item.time_ms = target->first_ms;
         if (target->is_stopped_by_stray && waiting->item.line > target->stray_line)
-            leave_unsent(import, &waiting->item);
+            fail_because_of_stray(import, &waiting->item);
         else if (may_continue)
             may_continue = add_to_batch(import, waiting->item, bytes_of(waiting->text, waiting->len));
 
         import->waiting_bytes -= sizeof(*waiting) + waiting->len;
-        target->waiting = waiting->next;
+        target->first_waiting = waiting->next;
         free(waiting);
     }
     return may_continue;
@@ -247,8 +247,8 @@ static void add_waiting_line(struct import *import, const struct import_item *it
     waiting->len = text.len;
     memcpy(waiting->text, text.data, text.len);
 
-    if (target->waiting == NULL)
-        target->waiting = waiting;
+    if (target->first_waiting == NULL)
+        target->first_waiting = waiting;
     else
         target->last_waiting->next = waiting;
     target->last_waiting = waiting;
@@ -272,10 +272,10 @@ static void set_import_position(const struct import *import, const struct jvalue
 
     /* time_ms stays 0 if the timestamp is missing or invalid. An invalid one is sent as it is, and the server reports
      * it. */
-    const struct jvalue *time = jvalue_find(line, "timestamp");
-    bool has_time = time != NULL && time->kind != JVALUE_NULL;
+    const struct jvalue *timestamp = jvalue_find(line, "timestamp");
+    bool has_time = timestamp != NULL && timestamp->kind != JVALUE_NULL;
     if (has_time)
-        item->time_ms = read_time(time);
+        item->time_ms = read_time(timestamp);
 
     /* The server refuses a time in the future, which stops the channel. But a dry run goes on to check the channel's
      * following lines, so it must keep the wrong time out of channel_position. Otherwise these lines would inherit it,
@@ -389,7 +389,7 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
 
     /* Earlier lines of the channel were given up because of a stray line. This line must not overtake them. */
     if (target->is_stopped_by_stray) {
-        leave_unsent(import, &item);
+        fail_because_of_stray(import, &item);
         return true;
     }
 
@@ -404,9 +404,9 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
     /* The worker does not get the parsed line. It gets a fingerprint, to compare the line with stored messages, whether
      * the sender is blocked, and the JSON to send. */
     item.fingerprint = import_fingerprint(line, &import->arena);
-    item.is_blocked = is_sender_blocked(import, line);
+    item.is_sender_blocked = is_sender_blocked(import, line);
     buf_clear(&import->text);
-    write_members(import, line, &item, &import->text);
+    write_request_object(import, line, &item, &import->text);
 
     if (must_wait(import, target)) {
         add_waiting_line(import, &item, buf_bytes(&import->text));
@@ -418,7 +418,7 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
     if (!flush_waiting(import, target))
         return false;
     if (target->is_stopped_by_stray) {
-        leave_unsent(import, &item);
+        fail_because_of_stray(import, &item);
         return true;
     }
     return add_to_batch(import, item, buf_bytes(&import->text));
@@ -440,7 +440,7 @@ static void fail_line(struct import *import, const struct import_target *target,
  * limits it has, or NULL for a setting of the whole cluster. */
 static void defer_setting(struct import *import, struct bytes text, struct import_target *target)
 {
-    struct deferred_settings *list = target == NULL ? &import->settings : &target->worker->limits;
+    struct deferred_settings *list = target == NULL ? &import->cluster_settings : &target->worker->retention_limits;
     struct deferred_setting setting = {.line = import->line, .target = target};
     struct why why = {0};
 
@@ -469,9 +469,8 @@ static bool apply_hold(struct import *import, struct bytes text)
         code = ctl_import_setting(&setting);
     }
 
-    /* KNOWN counts a hold that the server already had, and OTHER_STORED a new one. */
     if (code == CTL_OK) {
-        import_count(import, import->line, setting.is_known ? KNOWN : OTHER_STORED);
+        import_count_outcome(import, import->line, setting.already_exists ? DUPLICATE : HOLE_OR_SETTING_STORED);
     } else {
         import_fail_lines(import, /* first */ import->line, /* last */ import->line, code,
                           why.err != OK ? why.text : buf_string(&setting.problem));

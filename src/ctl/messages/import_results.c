@@ -16,7 +16,7 @@
 /* What the user is told about the outcomes that need an explanation. */
 static const char *const notes[OUTCOMES] = {
     [RETIMED] = "stored with another time, because the line has none, or one before the previous message",
-    [DIFFERENT] = "left unchanged, although the stored text differs",
+    [PAYLOAD_DIFFERS] = "left unchanged, although the stored text differs",
     [DELETED] = "not stored: deleted here before, or not later than an earlier import",
     [BLOCKED] = "not stored: the sender is blocked",
 };
@@ -25,8 +25,8 @@ void import_stop(struct import *import, int code)
 {
     mutex_lock(&import->mutex);
     import->has_stopped = true;
-    if (import->code == CTL_OK)
-        import->code = code;
+    if (import->exit_code == CTL_OK)
+        import->exit_code = code;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
 }
@@ -39,7 +39,7 @@ bool import_has_stopped(struct import *import)
     return ret;
 }
 
-void import_count(struct import *import, uint64_t line, enum outcome outcome)
+void import_count_outcome(struct import *import, uint64_t line, enum outcome outcome)
 {
     mutex_lock(&import->mutex);
     import->counts[outcome]++;
@@ -47,8 +47,8 @@ void import_count(struct import *import, uint64_t line, enum outcome outcome)
     /* These two outcomes are special cases of others, and count as both. */
     if (outcome == RETIMED)
         import->counts[STORED]++;
-    if (outcome == DIFFERENT)
-        import->counts[KNOWN]++;
+    if (outcome == PAYLOAD_DIFFERS)
+        import->counts[DUPLICATE]++;
 
     if (import_is_dry_run(import) && notes[outcome] != NULL)
         fprintf(stderr, "line %" PRIu64 " would be %s\n", line, notes[outcome]);
@@ -59,8 +59,8 @@ void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int
 {
     mutex_lock(&import->mutex);
     import->counts[FAILED] += last - first + 1;
-    if (import->code == CTL_OK)
-        import->code = code;
+    if (import->exit_code == CTL_OK)
+        import->exit_code = code;
 
     if (first == last)
         ctl_print_stderr("line %" PRIu64 ": %s\n", first, text);
@@ -78,7 +78,7 @@ void import_pause_or_stop(struct import *import, unsigned tries, uint64_t line, 
                                      RETRIES_MAX, problem));
 }
 
-bool import_is_transient(int status)
+bool import_is_transient_status(int status)
 {
     /* No reply, too many requests, an internal error, unavailable, a timeout, or a full disk. */
     return status == 0 || status == 429 || status == 500 || status == 503 || status == 504 || status == 507;
@@ -90,12 +90,12 @@ static int write_totals_json(const struct import *import, uint64_t elapsed_ms)
     const uint64_t *counts = import->counts;
     struct buf out = BUF_INIT;
     jtree_append_take(
-        &out,
-        JTREE_OBJECT({"stored", jtree_u64(counts[STORED])}, {"holes_and_settings", jtree_u64(counts[OTHER_STORED])},
-                     {"duplicates", jtree_u64(counts[KNOWN])}, {"deleted", jtree_u64(counts[DELETED])},
-                     {"blocked", jtree_u64(counts[BLOCKED])}, {"failed", jtree_u64(counts[FAILED])},
-                     {"other_time", jtree_u64(counts[RETIMED])}, {"other_text", jtree_u64(counts[DIFFERENT])},
-                     {"elapsed_ms", jtree_u64(elapsed_ms)}));
+        &out, JTREE_OBJECT({"stored", jtree_u64(counts[STORED])},
+                           {"holes_and_settings", jtree_u64(counts[HOLE_OR_SETTING_STORED])},
+                           {"duplicates", jtree_u64(counts[DUPLICATE])}, {"deleted", jtree_u64(counts[DELETED])},
+                           {"blocked", jtree_u64(counts[BLOCKED])}, {"failed", jtree_u64(counts[FAILED])},
+                           {"other_time", jtree_u64(counts[RETIMED])},
+                           {"other_text", jtree_u64(counts[PAYLOAD_DIFFERS])}, {"elapsed_ms", jtree_u64(elapsed_ms)}));
 
     int code = ctl_write_json(import->ctl, buf_bytes(&out), /* list */ NULL);
     buf_done(&out);
@@ -111,12 +111,12 @@ static int write_totals_text(const struct import *import, uint64_t elapsed_ms)
 
     buf_printf(&out, "%s %s", import_is_dry_run(import) ? "dry run: would store" : "stored",
                client_plural(counts[STORED], "message").text);
-    if (counts[OTHER_STORED] > 0)
-        buf_printf(&out, " and %s %s", client_count_text(counts[OTHER_STORED], others),
-                   counts[OTHER_STORED] == 1 ? "hole or setting" : "holes and settings");
+    if (counts[HOLE_OR_SETTING_STORED] > 0)
+        buf_printf(&out, " and %s %s", client_count_text(counts[HOLE_OR_SETTING_STORED], others),
+                   counts[HOLE_OR_SETTING_STORED] == 1 ? "hole or setting" : "holes and settings");
 
     buf_printf(&out, " in %.1f s (%s/s), %" PRIu64 " already existed, %" PRIu64 " failed\n", (double)elapsed_ms / 1000,
-               client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), counts[KNOWN], counts[FAILED]);
+               client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), counts[DUPLICATE], counts[FAILED]);
     return ctl_write_and_free(&out);
 }
 
@@ -167,7 +167,7 @@ static void print_advice(const struct import *import)
         /* The server recognizes the lines of a repeated import by counting the messages of each channel that have the
          * same timestamp. Suppose the stray line A and the next line B have the same channel and timestamp, and B was
          * stored as the first such message. Once A is corrected, B is the second, and would be stored again. */
-        if (line < import->last_sent_line)
+        if (line < import->last_sent_line_without_seq)
             advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
         fprintf(stderr, "line %" PRIu64 " %s, and import again\n", line, advice);
     }
@@ -184,12 +184,12 @@ int import_report(struct import *import, uint64_t started_ms)
         print_advice(import);
 
     if (import->has_stopped)
-        ctl_fail(import->code, "stopped; to continue, repeat the command"); /* only prints */
-    if (import->code != CTL_OK)
-        return import->code;
+        ctl_fail(import->exit_code, "stopped; to continue, repeat the command"); /* only prints */
+    if (import->exit_code != CTL_OK)
+        return import->exit_code;
 
     /* Exit with an error also if the server has left out messages, because they were deleted there earlier, or because
-     * their sender is blocked. Such lines do not count as failed, and so have not set import->code. */
+     * their sender is blocked. Such lines do not count as failed, and so have not set import->exit_code. */
     if (import->counts[DELETED] > 0 || import->counts[BLOCKED] > 0)
         return CTL_REFUSED;
     return write_code;

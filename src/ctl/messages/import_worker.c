@@ -30,14 +30,14 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
         return;
     }
 
-    /* A dry run checks that the seq of each line follows target->end.last_seq. That value is read from the server on
+    /* A dry run checks that the seq of each line follows target->server_end.last_seq. That value is read from the server on
      * first use, and then advances as if the lines were stored. Advance it past this line too, or the next line would
      * be reported for skipping a seq. */
     if (!import_has_seq(item))
         return;
-    if (!target->end.is_read && !import_read_channel_end(worker, item))
+    if (!target->server_end.is_fetched && !import_fetch_server_end(worker, item))
         return;
-    target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
+    target->server_end.last_seq = MAX(target->server_end.last_seq, item->seqs.end);
 }
 
 /* Returns whether a line has no outcome yet, and comes after a failed line of its channel, so that it must not be sent.
@@ -80,7 +80,7 @@ static void fail_lines_of_stopped_channels(struct import_worker *worker, struct 
 }
 
 /* Returns the first line of *rest without its newline, and removes it from *rest. */
-static struct bytes next_line(struct bytes *rest)
+static struct bytes pop_line(struct bytes *rest)
 {
     const uint8_t *end = rest->len > 0 ? memchr(rest->data, '\n', rest->len) : NULL;
     size_t len = end != NULL ? (size_t)(end - rest->data) : rest->len;
@@ -101,27 +101,27 @@ static void settle_accepted(struct import_worker *worker, struct import_item *it
     /* Normally the line is new to the server. For a new line, is_deleted can only mean that its sender is blocked. */
     bool is_deleted = client_json_bool(result, "is_deleted", false);
     if (!client_json_bool(result, "duplicate", false)) {
-        import_settle_new(worker, item, /* is_blocked */ is_deleted, client_json_u64(result, "timestamp", 0));
+        import_settle_new(worker, item, /* is_sender_blocked */ is_deleted, client_json_u64(result, "timestamp", 0));
         return;
     }
 
     /* The server has skipped the line as a duplicate. If it has found the original message, the result has its seq, and
      * says whether it was deleted since. Without a seq, the server has only seen that an earlier import got further in
-     * this channel. import_settle_old then fetches the channel's messages to look for the original. */
+     * this channel. import_settle_skipped then fetches the channel's messages to look for the original. */
     if (client_json_u64(result, "message_seq", 0) == 0)
-        import_settle_old(worker, item);
+        import_settle_skipped(worker, item);
     else
-        import_settle(worker, item, is_deleted ? DELETED : KNOWN);
+        import_settle(worker, item, is_deleted ? DELETED : DUPLICATE);
 }
 
 /* The server's reply to a batch has one line of JSON for each item, with an HTTP status of its own. This function
- * handles the `line` for one item. It settles the item, or leaves it unsettled, to be sent again. */
-static void handle_result_line(struct import_worker *worker, struct import_item *item, struct bytes line)
+ * handles the line for one item. It settles the item, or leaves it unsettled, to be sent again. */
+static void handle_result_line(struct import_worker *worker, struct import_item *item, struct bytes result_text)
 {
     const struct jvalue *result = NULL;
     int status = 0; /* stays 0 if the line is not valid JSON, which counts as a temporary error */
     arena_clear(&worker->arena);
-    if (jvalue_parse(line, /* node_depth */ 1, &worker->arena, &result, NULL) == OK)
+    if (jvalue_parse(result_text, /* node_depth */ 1, &worker->arena, &result, NULL) == OK)
         status = (int)client_json_u64(result, "status", 0);
 
     /* An earlier item of the same channel has failed in this request. Leave this item to
@@ -135,9 +135,9 @@ static void handle_result_line(struct import_worker *worker, struct import_item 
     }
 
     /* After a temporary error, the line is sent again. Keep the reason, to print it if the retries run out. */
-    if (import_is_transient(status)) {
+    if (import_is_transient_status(status)) {
         buf_clear(&worker->problem);
-        client_print_problem(status, line, &worker->problem);
+        client_print_problem(status, result_text, &worker->problem);
         return;
     }
 
@@ -145,7 +145,7 @@ static void handle_result_line(struct import_worker *worker, struct import_item 
      * again. */
     if (words_has("batch_failed", client_json_text_of(jvalue_find(result, "code"))))
         return;
-    fail_item(worker, item, status, line);
+    fail_item(worker, item, status, result_text);
 }
 
 /* Processes the reply to a batch, which has one result per line. Lines without a final result will be sent again. */
@@ -153,7 +153,7 @@ static void handle_results(struct import_worker *worker)
 {
     struct bytes rest = buf_bytes(&worker->reply.body);
     for (size_t i = 0; i < worker->sent_count && !import_has_stopped(worker->import); i++)
-        handle_result_line(worker, worker->sent[i], next_line(&rest));
+        handle_result_line(worker, worker->sent[i], pop_line(&rest));
 }
 
 /* Handles a request that the server has refused as a whole; worker->problem has the reason. Status 400 or 413 can be
@@ -174,7 +174,7 @@ static void handle_refused_request(struct import_worker *worker)
     }
 
     /* Halve the request until the bad line is alone. */
-    worker->sent_max = worker->sent_count / 2;
+    worker->max_items_per_request = worker->sent_count / 2;
     worker->sent_count = 0; /* tells send_batch to retry without a pause */
 }
 
@@ -201,12 +201,12 @@ static void send_request(struct import_worker *worker)
         handle_results(worker);
 
         /* handle_refused_request may have lowered the limit of lines per request. It grows again with each success. */
-        worker->sent_max = MIN(2 * worker->sent_max, (size_t)BATCH_MAX_MESSAGES);
+        worker->max_items_per_request = MIN(2 * worker->max_items_per_request, (size_t)BATCH_MAX_MESSAGES);
         return;
     }
 
     client_print_problem(reply->status, buf_bytes(&reply->body), &worker->problem);
-    if (!import_is_transient(reply->status))
+    if (!import_is_transient_status(reply->status))
         handle_refused_request(worker);
 }
 
@@ -219,7 +219,7 @@ static bool build_request(struct import_worker *worker, struct import_batch *bat
     buf_clear(&worker->body);
     worker->sent_count = 0;
     for (struct import_item *item = batch->items; item < batch->items + batch->count; item++) {
-        if (item->is_settled || worker->sent_count == worker->sent_max)
+        if (item->is_settled || worker->sent_count == worker->max_items_per_request)
             continue;
         worker->sent[worker->sent_count++] = item;
         buf_append(&worker->body, batch->text.data + item->text.start, item->text.end - item->text.start);
@@ -278,9 +278,8 @@ void import_apply_settings(struct import *import, struct client *client, const s
             continue; /* with the same setting */
         }
 
-        /* KNOWN counts a setting that the server already had, and OTHER_STORED a new one. */
         if (code == CTL_OK)
-            import_count(import, deferred->line, setting.is_known ? KNOWN : OTHER_STORED);
+            import_count_outcome(import, deferred->line, setting.already_exists ? DUPLICATE : HOLE_OR_SETTING_STORED);
         else
             import_fail_lines(import, deferred->line, deferred->line, code, buf_string(&setting.problem));
         tries = 0;
@@ -327,5 +326,5 @@ void import_run_worker(void *arg)
     }
 
     /* The limits come last, because they could delete messages of the input. */
-    import_apply_settings(worker->import, worker->client, &worker->limits, /* has_failed_lines */ false);
+    import_apply_settings(worker->import, worker->client, &worker->retention_limits, /* has_failed_lines */ false);
 }

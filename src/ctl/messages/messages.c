@@ -149,7 +149,7 @@ int ctl_run_send(struct ctl *ctl)
 /* ---- edit ------------------------------------------------------------------------------------ */
 
 /* Reads the current version of the message at path. A message that was never edited has version 1. */
-static int get_version(struct ctl *ctl, const char *path, uint64_t *ret)
+static int fetch_version(struct ctl *ctl, const char *path, uint64_t *ret)
 {
     struct jvalue *message = NULL;
     int code = ctl_get_messages(ctl, path, &message);
@@ -188,12 +188,12 @@ int ctl_run_edit(struct ctl *ctl)
     const struct ctl_flags *flags = &ctl->flags;
     struct ctl_channel channel;
     struct why why = {0};
-    uint64_t seq, end;
+    uint64_t seq, end_seq;
     uint64_t version = flags->expected_version; /* 0: not given */
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK ||
-        ctl_parse_range(ctl->words[1], &seq, &end, &why) != OK)
+        ctl_parse_range(ctl->words[1], &seq, &end_seq, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
-    if (seq != end)
+    if (seq != end_seq)
         return ctl_fail(CTL_USAGE, "edit needs one seq, not a range");
 
     struct buf path = BUF_INIT, body = BUF_INIT;
@@ -207,7 +207,7 @@ int ctl_run_edit(struct ctl *ctl)
     /* Each edit raises the version of the message, and the server applies an edit only to the version that it expects.
      * So a retry cannot apply the edit twice. If the user has given no version, fetch the current one. */
     if (code == CTL_OK && version == 0)
-        code = get_version(ctl, buf_string(&path), &version);
+        code = fetch_version(ctl, buf_string(&path), &version);
     if (code == CTL_OK) {
         jwrite_member_u64(&body, "expected_version", version);
         if (flags->is_erasing)
@@ -277,12 +277,13 @@ static int show_channels(struct ctl *ctl, const char *path)
                                            ">MESSAGES", ">DELETED", ">BYTES", "NEWEST"};
     struct channel_output output = {.table = client_table_new(headings, ARRAY_LEN(headings))};
     struct buf out = BUF_INIT;
-    bool more = false;
+    bool is_truncated = false;
 
     buf_append_string(&output.json, "{\"channels\":[");
-    int code = ctl_each_list_item(ctl, path, /* array name */ "channels",
-                                  ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX, add_channel, &output, &more);
-    buf_printf(&output.json, "],\"more\":%s}", more ? "true" : "false");
+    int code =
+        ctl_each_list_item(ctl, path, /* array name */ "channels", ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX,
+                           add_channel, &output, &is_truncated);
+    buf_printf(&output.json, "],\"more\":%s}", is_truncated ? "true" : "false");
 
     if (ctl->is_json)
         ctl_append_json(ctl, buf_bytes(&output.json), /* array name */ "channels", &out);

@@ -41,7 +41,7 @@ static json_t *limits_of(const json_t *reply)
 
 /* Converts a rule or a hold from the form of a reply to that of a request. In a request, one that applies to all
  * channels needs "all": true. */
-static json_t *rule_of(const json_t *reply)
+static json_t *request_form_of(const json_t *reply)
 {
     json_t *ret = copy_non_null_members(reply, /* prefix */ "");
     if (json_object_get(ret, "channel_type") == NULL && json_object_get(ret, "channel_prefix") == NULL &&
@@ -51,9 +51,9 @@ static json_t *rule_of(const json_t *reply)
 }
 
 /* Converts a hold in a reply to the request that would set it, without the members that the server fills in. */
-static json_t *hold_of(const json_t *reply)
+static json_t *hold_request_form_of(const json_t *reply)
 {
-    json_t *ret = rule_of(reply);
+    json_t *ret = request_form_of(reply);
     json_object_del(ret, "operator");
     json_object_del(ret, "set_at");
     json_object_del(ret, "complete");
@@ -119,7 +119,7 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
         code = ctl_get(ctl, holds_path, &reply);
 
     JTREE_EACH (item, json_object_get(reply, "holds"))
-        append_line_take(out, JTREE_OBJECT({"hold", hold_of(item)}));
+        append_line_take(out, JTREE_OBJECT({"hold", hold_request_form_of(item)}));
     json_decref(reply);
     return code;
 }
@@ -127,12 +127,12 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
 int ctl_export_settings(struct ctl *ctl, struct buf *out)
 {
     struct buf path = BUF_INIT;
-    json_t *reply = NULL, *rules = NULL;
+    json_t *page = NULL, *rules = NULL;
     int code = CTL_OK;
 
-    while (code == CTL_OK && free_page_and_find_next(&reply, &path)) {
-        code = ctl_get(ctl, buf_string(&path), &reply);
-        JTREE_EACH (item, json_object_get(reply, "blocks"))
+    while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
+        code = ctl_get(ctl, buf_string(&path), &page);
+        JTREE_EACH (item, json_object_get(page, "blocks"))
             append_line_take(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
     }
     buf_done(&path);
@@ -140,7 +140,7 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/retention", &rules);
     JTREE_EACH (item, json_object_get(rules, "rules"))
-        append_line_take(out, JTREE_OBJECT({"rule", rule_of(item)}));
+        append_line_take(out, JTREE_OBJECT({"rule", request_form_of(item)}));
     json_decref(rules);
     return code;
 }
@@ -207,27 +207,27 @@ static bool is_same_value(const char *name, const json_t *a, const json_t *b)
            times_parse_duration(bytes_of_string(json_string_value(b)), UINT64_MAX, &b_ms) && a_ms == b_ms;
 }
 
-/* Decides whether the limits or the rule of an input line (`wanted`) may be set. `present` is what the cluster has now,
- * and is empty or NULL if it has nothing. Frees `present`.
+/* Decides whether the limits or the rule of an input line (`imported`) may be set. `existing` is what the cluster has now,
+ * and is empty or NULL if it has nothing. Frees `existing`.
  *
- * If the cluster has the setting, this sets setting->is_known, and refuses the line unless the values are equal.
+ * If the cluster has the setting, this sets setting->already_exists, and refuses the line unless the values are equal.
  * Otherwise CTL_OK means that the caller may create the setting. */
-static int compare_with_cluster_take(struct ctl_setting *setting, json_t *present, const json_t *wanted)
+static int check_against_existing_take(struct ctl_setting *setting, json_t *existing, const json_t *imported)
 {
     /* Compare the two member by member. In the input, null means "not set", so use a copy without such members. */
-    json_t *given = copy_non_null_members(wanted, /* prefix */ ""), *value;
+    json_t *imported_non_null = copy_non_null_members(imported, /* prefix */ ""), *value;
     const char *name;
-    bool is_same = json_object_size(present) == json_object_size(given);
-    json_object_foreach(given, name, value)
+    bool is_same = json_object_size(existing) == json_object_size(imported_non_null);
+    json_object_foreach(imported_non_null, name, value)
     {
-        is_same = is_same && is_same_value(name, value, json_object_get(present, name));
+        is_same = is_same && is_same_value(name, value, json_object_get(existing, name));
     }
 
-    setting->is_known = json_object_size(present) > 0;
-    json_decref(given);
-    json_decref(present);
+    setting->already_exists = json_object_size(existing) > 0;
+    json_decref(imported_non_null);
+    json_decref(existing);
 
-    if (setting->is_known)
+    if (setting->already_exists)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
 
     /* The setting is new. If other lines of the input have failed, the user will import them again, and the setting
@@ -254,19 +254,19 @@ static int check_no_later_messages(struct ctl_setting *setting)
 
 /* Sets the limits of setting->channel, unless the comparison with the cluster finds that it has some. Without --yes
  * (setting->may_delete), refuses limits that could delete messages that are not from the imported file. */
-static int import_limits(struct ctl_setting *setting, const json_t *wanted)
+static int import_limits(struct ctl_setting *setting, const json_t *imported)
 {
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
     ctl_channel_path(setting->channel, "/retention", &path);
     int code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
     if (code == CTL_OK)
-        code = compare_with_cluster_take(setting, limits_of(reply), wanted);
+        code = check_against_existing_take(setting, limits_of(reply), imported);
 
-    if (code == CTL_OK && !setting->is_known && !setting->may_delete)
+    if (code == CTL_OK && !setting->already_exists && !setting->may_delete)
         code = check_no_later_messages(setting);
-    if (code == CTL_OK && !setting->is_known)
-        code = send_unless_dry_run(setting, CLIENT_PUT, buf_string(&path), wanted);
+    if (code == CTL_OK && !setting->already_exists)
+        code = send_unless_dry_run(setting, CLIENT_PUT, buf_string(&path), imported);
 
     json_decref(reply);
     buf_done(&path);
@@ -302,21 +302,21 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
 
     /* The request has the name in its path, and the other members in its body. */
     struct buf path = BUF_INIT;
-    json_t *reply = NULL, *present = NULL, *body = copy_non_null_members(rule, /* prefix */ "");
+    json_t *reply = NULL, *existing = NULL, *body = copy_non_null_members(rule, /* prefix */ "");
     json_object_del(body, "name");
     buf_append_string(&path, "/v1/retention/");
     client_url_append_encoded(&path, bytes_of_string(name));
 
     int code = send_request(setting, CLIENT_GET, "/v1/retention", /* body */ NULL, &reply);
     JTREE_EACH (item, json_object_get(reply, "rules"))
-        if (present == NULL && strcmp(jtree_get_text(item, "name", ""), name) == 0)
-            present = rule_of(item);
+        if (existing == NULL && strcmp(jtree_get_text(item, "name", ""), name) == 0)
+            existing = request_form_of(item);
     if (code == CTL_OK)
-        code = compare_with_cluster_take(setting, present, rule);
+        code = check_against_existing_take(setting, existing, rule);
 
-    if (code == CTL_OK && !setting->is_known && !setting->may_delete)
+    if (code == CTL_OK && !setting->already_exists && !setting->may_delete)
         code = check_rule_deletes_nothing(setting, buf_string(&path), body);
-    if (code == CTL_OK && !setting->is_known)
+    if (code == CTL_OK && !setting->already_exists)
         code = send_unless_dry_run(setting, CLIENT_PUT, buf_string(&path), body);
 
     json_decref(body);
@@ -343,9 +343,9 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
 
     /* The import counts new and existing settings separately, so look whether the cluster has this hold. */
     int code = send_request(setting, CLIENT_GET, holds_path, /* body */ NULL, &reply);
-    setting->is_known = false;
+    setting->already_exists = false;
     JTREE_EACH (item, json_object_get(reply, "holds"))
-        setting->is_known |= strcmp(jtree_get_text(item, "name", ""), name) == 0;
+        setting->already_exists |= strcmp(jtree_get_text(item, "name", ""), name) == 0;
 
     json_object_set_new(body, "dry_run", json_boolean(setting->is_dry_run));
     if (code == CTL_OK)
@@ -358,16 +358,16 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
 }
 
 /* Reads the blocked users into the keys of the map setting->blocked_users. */
-static int read_blocks(struct ctl_setting *setting)
+static int fetch_blocked_users(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
     struct map *blocks = map_new();
-    json_t *reply = NULL;
+    json_t *page = NULL;
     int code = CTL_OK;
 
-    while (code == CTL_OK && free_page_and_find_next(&reply, &path)) {
-        code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
-        JTREE_EACH (item, json_object_get(reply, "blocks"))
+    while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
+        code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &page);
+        JTREE_EACH (item, json_object_get(page, "blocks"))
             map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), /* any pointer */ setting->client);
     }
     buf_done(&path);
@@ -382,7 +382,7 @@ static int read_blocks(struct ctl_setting *setting)
 struct map *ctl_get_blocked_users(struct ctl *ctl)
 {
     struct ctl_setting setting = {.client = ctl->client};
-    if (read_blocks(&setting) != CTL_OK)
+    if (fetch_blocked_users(&setting) != CTL_OK)
         ctl_notice("blocked senders are not checked: %s", buf_string(&setting.problem));
     buf_done(&setting.problem);
     return setting.blocked_users;
@@ -397,9 +397,9 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
         return refuse(setting, "'block' must be an object with only 'from_uid'");
 
     /* There is nothing to do if the user is blocked already. */
-    int code = setting->blocked_users == NULL ? read_blocks(setting) : CTL_OK;
-    setting->is_known = code == CTL_OK && map_find(setting->blocked_users, bytes_of_string(user)) != NULL;
-    if (code != CTL_OK || setting->is_known)
+    int code = setting->blocked_users == NULL ? fetch_blocked_users(setting) : CTL_OK;
+    setting->already_exists = code == CTL_OK && map_find(setting->blocked_users, bytes_of_string(user)) != NULL;
+    if (code != CTL_OK || setting->already_exists)
         return code;
 
     /* The user will import failed lines again, and the block could make the server refuse them. A dry run blocks no

@@ -36,8 +36,8 @@ struct ctl_setting {
     bool is_dry_run;           /* only check */
     struct map *blocked_users; /* cache of the blocked users; NULL at first, filled when needed; the caller frees it */
     /* The result: */
-    bool is_known;      /* the cluster already had a value for this setting, whether equal or not */
-    struct buf problem; /* why the line has failed */
+    bool already_exists; /* the cluster already had a value for this setting, whether equal or not */
+    struct buf problem;  /* why the line has failed */
 };
 
 /* Applies the setting of a line, unless the cluster already has it. An existing setting with other values is never

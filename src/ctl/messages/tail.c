@@ -19,9 +19,9 @@ enum { DEFAULT_NEWEST_MESSAGES = 10, PAGE_MESSAGES = 1000, LIMIT_MAX = 10000, RE
 struct tail_printer {
     struct ctl *ctl;
     struct ctl_channel channel;
-    uint64_t shown_seq; /* the last seq that was shown */
-    char event_id[128]; /* where to resume the stream, from the last page or event; empty: none yet */
-    struct buf line;    /* incomplete line of the stream */
+    uint64_t shown_through_seq; /* the last seq that was shown */
+    char resume_position[128];  /* where to resume the stream, from the last page or event; empty: none yet */
+    struct buf line;            /* incomplete line of the stream */
     int code;
 };
 
@@ -50,9 +50,9 @@ static void write_message(struct tail_printer *tail, const struct jvalue *messag
 static void show_unless_seen(struct tail_printer *tail, const struct jvalue *message)
 {
     uint64_t seq = client_json_u64(message, "message_seq", 0);
-    if (seq <= tail->shown_seq)
+    if (seq <= tail->shown_through_seq)
         return;
-    tail->shown_seq = seq;
+    tail->shown_through_seq = seq;
     write_message(tail, message);
 }
 
@@ -77,7 +77,7 @@ static void show_gap(struct tail_printer *tail, const struct ctl_item *gap)
 static void show_item(const struct ctl_item *item, void *arg)
 {
     struct tail_printer *tail = arg;
-    if (tail->code != CTL_OK || item->end <= tail->shown_seq)
+    if (tail->code != CTL_OK || item->end <= tail->shown_through_seq)
         return;
     if (item->gap == NULL)
         show_unless_seen(tail, item->json);
@@ -86,15 +86,15 @@ static void show_item(const struct ctl_item *item, void *arg)
 }
 
 /* Shows a page of stored messages, and saves the position from which the stream will continue. */
-static void show_page(struct tail_printer *tail, const struct jvalue *root)
+static void show_page(struct tail_printer *tail, const struct jvalue *page)
 {
-    ctl_each_seq(root, /* next_seq */ 0, show_item, tail);
-    snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(root, "position", ""));
+    ctl_each_seq(page, /* next_seq */ 0, show_item, tail);
+    snprintf(tail->resume_position, sizeof(tail->resume_position), "%s", client_json_text(page, "position", ""));
 
     /* After the last page, continue from the channel's last seq, which is higher if the newest messages are deleted. */
-    uint64_t last_seq = client_json_u64(root, "last_seq", 0);
-    if (!client_json_bool(root, "more", false) && last_seq > tail->shown_seq)
-        tail->shown_seq = last_seq;
+    uint64_t last_seq = client_json_u64(page, "last_seq", 0);
+    if (!client_json_bool(page, "more", false) && last_seq > tail->shown_through_seq)
+        tail->shown_through_seq = last_seq;
 }
 
 static void append_consistency_parameter(const struct tail_printer *tail, struct buf *path)
@@ -107,39 +107,39 @@ static void append_consistency_parameter(const struct tail_printer *tail, struct
 static int show_stored(struct tail_printer *tail)
 {
     const struct ctl_flags *flags = &tail->ctl->flags;
-    struct jvalue *root = NULL;
+    struct jvalue *page = NULL;
     struct buf path = BUF_INIT;
     uint64_t default_limit = flags->has_after_seq ? PAGE_MESSAGES : DEFAULT_NEWEST_MESSAGES;
-    bool more = true;
-    int code = CTL_OK;
-    tail->shown_seq = flags->has_after_seq ? flags->after_seq : 0;
+    bool needs_next_page = true;
+    int request_code = CTL_OK;
+    tail->shown_through_seq = flags->has_after_seq ? flags->after_seq : 0;
 
-    while (code == CTL_OK && tail->code == CTL_OK && more) {
+    while (request_code == CTL_OK && tail->code == CTL_OK && needs_next_page) {
         buf_clear(&path);
         ctl_channel_path(&tail->channel, "/messages", &path);
         client_url_append_query_u64(&path, "limit", flags->has_limit ? flags->limit : default_limit);
         if (flags->has_after_seq)
-            client_url_append_query_u64(&path, "after_seq", tail->shown_seq);
+            client_url_append_query_u64(&path, "after_seq", tail->shown_through_seq);
         append_consistency_parameter(tail, &path);
-        code = ctl_get_messages(tail->ctl, buf_string(&path), &root);
+        request_code = ctl_get_messages(tail->ctl, buf_string(&path), &page);
 
         /* Normally one page is enough. But --after-seq without --limit asks for all later messages. After a failed
-         * request, root is NULL and `more` becomes false. */
+         * request, page is NULL and needs_next_page becomes false. */
         bool wants_all_pages = flags->has_after_seq && !flags->has_limit;
-        more = wants_all_pages && client_json_bool(root, "more", false);
+        needs_next_page = wants_all_pages && client_json_bool(page, "more", false);
 
-        if (code == CTL_OK)
-            show_page(tail, root);
+        if (request_code == CTL_OK)
+            show_page(tail, page);
 
         /* The newest messages reach the end of the channel, so --follow continues from there. */
-        if (code == CTL_OK && !flags->has_after_seq)
-            tail->shown_seq = client_json_u64(root, "last_seq", tail->shown_seq);
-        client_json_free(root);
-        root = NULL;
+        if (request_code == CTL_OK && !flags->has_after_seq)
+            tail->shown_through_seq = client_json_u64(page, "last_seq", tail->shown_through_seq);
+        client_json_free(page);
+        page = NULL;
     }
 
     buf_done(&path);
-    return code == CTL_OK ? tail->code : code; /* `code` is from the requests, tail->code from the output */
+    return request_code == CTL_OK ? tail->code : request_code; /* tail->code: a failure to write */
 }
 
 /* ---- the stream ----------------------------------------------------------------------------------- */
@@ -176,7 +176,7 @@ static void handle_event(struct tail_printer *tail)
         show_delete(tail, data);
 
     /* If the stream breaks off, read_stream resumes it after this event. */
-    snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(event, "id", ""));
+    snprintf(tail->resume_position, sizeof(tail->resume_position), "%s", client_json_text(event, "id", ""));
     client_json_free(event);
 }
 
@@ -210,14 +210,15 @@ static void read_stream(struct tail_printer *tail)
 
     /* Tell the server where to start. Until the first event has come, that is after the last message shown. From then
      * on, it is after the last event, whose id goes into the header Last-Event-ID. */
-    if (tail->event_id[0] == '\0')
-        client_url_append_query_u64(&path, "after_seq", tail->shown_seq);
+    if (tail->resume_position[0] == '\0')
+        client_url_append_query_u64(&path, "after_seq", tail->shown_through_seq);
     append_consistency_parameter(tail, &path);
 
     const struct client_request request = {.method = CLIENT_GET,
                                            .path = buf_string(&path),
                                            .accept = "application/x-ndjson",
-                                           .last_event_id = tail->event_id[0] != '\0' ? tail->event_id : NULL,
+                                           .last_event_id =
+                                               tail->resume_position[0] != '\0' ? tail->resume_position : NULL,
                                            .may_repeat = true,
                                            .timeout_ms = CLIENT_NO_LIMIT,
                                            .on_data = on_data,

@@ -44,8 +44,8 @@ static int ask_health(struct ctl *ctl, size_t server, bool asks_ready, bool show
 static int ask_all(struct ctl *ctl)
 {
     struct client_reply reply;
-    struct buf out = BUF_INIT, answer = BUF_INIT;
-    json_t *servers = json_array(), *root = JTREE_OBJECT({"servers", servers});
+    struct buf text_output = BUF_INIT, answer = BUF_INIT;
+    json_t *servers = json_array(), *json_output = JTREE_OBJECT({"servers", servers});
     int code = CTL_OK;
     client_reply_init(&reply);
 
@@ -58,13 +58,14 @@ static int ask_all(struct ctl *ctl)
                               JTREE_OBJECT({"server", jtree_text(client_server(ctl->client, i))},
                                            {"ok", json_boolean(server_code == CTL_OK)},
                                            {"detail", server_code == CTL_OK ? NULL : jtree_bytes(buf_bytes(&answer))}));
-        buf_printf(&out, "%s\n", buf_string(&answer));
+        buf_printf(&text_output, "%s\n", buf_string(&answer));
     }
 
-    int write_code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ "servers") : ctl_write(buf_bytes(&out));
-    json_decref(root);
+    int write_code =
+        ctl->is_json ? ctl_write_tree(ctl, json_output, /* list */ "servers") : ctl_write(buf_bytes(&text_output));
+    json_decref(json_output);
     client_reply_done(&reply);
-    buf_done(&out);
+    buf_done(&text_output);
     buf_done(&answer);
     return code == CTL_OK ? write_code : code;
 }
@@ -107,18 +108,18 @@ static bool are_servers_ready(struct ctl *ctl, struct buf *why)
 }
 
 /* Returns whether all servers and nodes are ready, and every slot has a leader and all its replicas. Writes a summary,
- * or the first problem, to *why. */
-static bool check_health(struct ctl *ctl, struct buf *why)
+ * or the first problem, to *summary. */
+static bool check_health(struct ctl *ctl, struct buf *summary)
 {
-    if (!are_servers_ready(ctl, why))
+    if (!are_servers_ready(ctl, summary))
         return false;
 
     /* The servers may be only some of the cluster's nodes, so ask one of them about all nodes. If the request fails,
-     * `cluster` stays NULL. are_nodes_ready then finds no problem, all counts are 0, and `status` decides the
+     * `cluster` stays NULL. are_nodes_ready then finds no problem, all counts are 0, and http_status decides the
      * result. */
     json_t *cluster = NULL;
-    int status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS_PATH, &cluster);
-    if (!are_nodes_ready(cluster, why)) {
+    int http_status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS_PATH, &cluster);
+    if (!are_nodes_ready(cluster, summary)) {
         json_decref(cluster);
         return false;
     }
@@ -137,57 +138,57 @@ static bool check_health(struct ctl *ctl, struct buf *why)
 
     /* The node that has answered can miss a degraded slot, because only a slot's leader knows the state of all its
      * replicas. So if it reports none, check with /v1/slots, which collects the answers of the leaders. */
-    if (status == 200 && degraded_slots == 0) {
+    if (http_status == 200 && degraded_slots == 0) {
         json_t *slots = NULL;
-        status = ctl_get_quietly(ctl, "/v1/slots", &slots);
+        http_status = ctl_get_quietly(ctl, "/v1/slots", &slots);
         degraded_slots = ctl_count_degraded(slots);
         ctl_each_replica(slots, count_unknown, &unknown_replicas);
         json_decref(slots);
     }
 
-    buf_clear(why);
-    if (status != 200)
-        buf_printf(why, "the state of the cluster is unknown: status %d", status);
+    buf_clear(summary);
+    if (http_status != 200)
+        buf_printf(summary, "the state of the cluster is unknown: status %d", http_status);
     else if (degraded_slots == 0 && unknown_replicas > 0)
-        buf_append_string(why, "the state of some replicas is not known yet");
+        buf_append_string(summary, "the state of some replicas is not known yet");
     else
-        buf_printf(why, "%" PRIu64 " of %s with a leader, %" PRIu64 " degraded", slots_with_leader,
+        buf_printf(summary, "%" PRIu64 " of %s with a leader, %" PRIu64 " degraded", slots_with_leader,
                    client_plural(slot_count, "slot").text, degraded_slots);
     if (copies_up < copies_wanted)
-        buf_printf(why, "; %" PRIu64 " of %" PRIu64 " copies up", copies_up, copies_wanted);
+        buf_printf(summary, "; %" PRIu64 " of %" PRIu64 " copies up", copies_up, copies_wanted);
 
     bool has_all_leaders = slot_count > 0 && slots_with_leader == slot_count;
     bool has_all_replicas = degraded_slots == 0 && unknown_replicas == 0;
-    return status == 200 && has_all_leaders && has_all_replicas;
+    return http_status == 200 && has_all_leaders && has_all_replicas;
 }
 
 /* Polls until the cluster is healthy. --wait limits the whole wait. */
 static int wait_until_healthy(struct ctl *ctl)
 {
     struct client_line progress;
-    struct buf why = BUF_INIT;
-    uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
+    struct buf summary = BUF_INIT;
+    uint64_t deadline_ms = clock_mono_ms() + ctl->flags.wait_ms;
     client_line_start(&progress, ctl->flags.is_quiet);
 
-    bool is_healthy = check_health(ctl, &why);
-    while (!is_healthy && clock_mono_ms() + POLL_MS < until_ms) {
+    bool is_healthy = check_health(ctl, &summary);
+    while (!is_healthy && clock_mono_ms() + POLL_MS < deadline_ms) {
         /* The text also serves as the state, so that each change of it is shown at once. */
-        client_line_set(&progress, /* state */ buf_string(&why), /* text */ buf_string(&why));
+        client_line_set(&progress, /* state */ buf_string(&summary), /* text */ buf_string(&summary));
         ctl_sleep_ms(POLL_MS);
-        is_healthy = check_health(ctl, &why);
+        is_healthy = check_health(ctl, &summary);
     }
     client_line_end(&progress);
 
-    const char *text = is_healthy ? "{\"healthy\":true}" : "{\"healthy\":false}";
+    const char *json = is_healthy ? "{\"healthy\":true}" : "{\"healthy\":false}";
     int code = CTL_OK;
     if (ctl->is_json)
-        code = ctl_write_json(ctl, bytes_of_string(text), /* list */ NULL);
+        code = ctl_write_json(ctl, bytes_of_string(json), /* list */ NULL);
     else if (is_healthy)
         code = ctl_write(bytes_of_string("healthy\n"));
     if (code == CTL_OK && !is_healthy)
-        code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s", buf_string(&why));
+        code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s", buf_string(&summary));
 
-    buf_done(&why);
+    buf_done(&summary);
     return code;
 }
 

@@ -34,9 +34,9 @@ static struct ctl_replica replica_of(const json_t *slot, const json_t *replica)
         .lag = jtree_get_u64(replica, "lag_count", 0),
         .role = jtree_get_text(replica, "role", "-"),
         .state = jtree_get_text(replica, "state", "-"),
-        .checked = jtree_get_text(replica, "checked", "-"),
+        .consistency_check_result = jtree_get_text(replica, "checked", "-"),
         .transfer_bytes = jtree_get_u64(transfer, "bytes", 0),
-        .transfer_total = jtree_get_u64(transfer, "total_bytes", 0),
+        .transfer_total_bytes = jtree_get_u64(transfer, "total_bytes", 0),
         .eta_ms = jtree_get_u64(transfer, "eta_ms", 0),
     };
 }
@@ -81,28 +81,28 @@ bool ctl_replica_is_current(const struct ctl_replica *replica, uint64_t max_lag)
 json_t *ctl_replica_json(const struct ctl_replica *replica)
 {
     json_t *transfer = NULL;
-    if (replica->transfer_total > 0)
-        transfer =
-            JTREE_OBJECT({"bytes", jtree_u64(replica->transfer_bytes)},
-                         {"total_bytes", jtree_u64(replica->transfer_total)}, {"eta_ms", jtree_u64(replica->eta_ms)});
+    if (replica->transfer_total_bytes > 0)
+        transfer = JTREE_OBJECT({"bytes", jtree_u64(replica->transfer_bytes)},
+                                {"total_bytes", jtree_u64(replica->transfer_total_bytes)},
+                                {"eta_ms", jtree_u64(replica->eta_ms)});
     return JTREE_OBJECT({"slot", jtree_u64(replica->slot)}, {"node", jtree_u64(replica->node)},
                         {"role", jtree_text(replica->role)}, {"state", jtree_text(replica->state)},
                         {"match_index", jtree_u64_if_known(replica->is_known, replica->match_index)},
                         {"applied_index", jtree_u64_if_known(replica->is_known, replica->applied_index)},
                         {"lag_count", jtree_u64_if_known(replica->is_known, replica->lag)},
-                        {"checked", jtree_text(replica->checked)}, {"transfer", transfer});
+                        {"checked", jtree_text(replica->consistency_check_result)}, {"transfer", transfer});
 }
 
 void ctl_append_transfer(const struct ctl_replica *replica, struct buf *out)
 {
-    if (replica->transfer_total == 0) {
+    if (replica->transfer_total_bytes == 0) {
         buf_append_string(out, "-");
         return;
     }
 
     char done[CLIENT_COUNT_SIZE], total[CLIENT_COUNT_SIZE];
-    buf_printf(out, "%d %% of %s", (int)((double)replica->transfer_bytes * 100 / (double)replica->transfer_total),
-               client_size_text(replica->transfer_total, total));
+    buf_printf(out, "%d %% of %s", (int)((double)replica->transfer_bytes * 100 / (double)replica->transfer_total_bytes),
+               client_size_text(replica->transfer_total_bytes, total));
     buf_printf(out, " (%s)", client_size_text(replica->transfer_bytes, done));
 
     if (replica->eta_ms > 0) {
@@ -136,7 +136,7 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
         ctl_add_if_known(output->table, replica->is_known, replica->match_index); /* its last stored entry */
         ctl_add_if_known(output->table, replica->is_known, replica->applied_index);
         ctl_add_if_known(output->table, replica->is_known, replica->lag);
-        client_table_addf(output->table, "%s", replica->checked); /* the result of its last consistency check */
+        client_table_addf(output->table, "%s", replica->consistency_check_result);
         ctl_append_transfer(replica, &transfer);
         client_table_add(output->table, buf_bytes(&transfer));
         buf_done(&transfer);

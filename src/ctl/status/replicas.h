@@ -8,8 +8,8 @@
 
 struct ctl_replica {
     bool is_known; /* whether match_index, applied_index and lag are known; if not, they are 0 */
-    uint64_t slot, node, match_index, applied_index, lag, transfer_bytes, transfer_total, eta_ms;
-    const char *role, *state, *checked; /* borrowed from the reply to /v1/slots */
+    uint64_t slot, node, match_index, applied_index, lag, transfer_bytes, transfer_total_bytes, eta_ms;
+    const char *role, *state, *consistency_check_result; /* borrowed from the reply to /v1/slots */
 };
 
 /* Counts the slots that lack a replica or have one that is behind, according to their leaders. `slots` is the reply

@@ -89,7 +89,7 @@ static void add_to_totals(const struct ctl_replica *replica, void *arg)
 static int compare_worst_first(const void *a, const void *b)
 {
     const struct ctl_replica *one = a, *two = b;
-    bool one_receives_copy = one->transfer_total > 0, two_receives_copy = two->transfer_total > 0;
+    bool one_receives_copy = one->transfer_total_bytes > 0, two_receives_copy = two->transfer_total_bytes > 0;
     if (one_receives_copy != two_receives_copy)
         return one_receives_copy ? -1 : 1;
     return one->lag > two->lag ? -1 : one->lag < two->lag;
@@ -257,14 +257,14 @@ static void append_upgrade(const struct overview *overview, struct buf *out)
                           "upgrade   not finalized: to enable the new features, run 'lethectl upgrade finalize'\n");
 }
 
-/* Appends the section "alarms" or "jobs", as `name` says: a line for each item, or "none". `root` is the server's
+/* Appends the section "alarms" or "jobs", as `name` says: a line for each item, or "none". `reply` is the server's
  * reply, which has the items in an array called `name`, and `status` is its HTTP status. If `state` is not NULL, only
  * items in this state are shown. */
-static void append_alarms_or_jobs(const char *name, int status, const json_t *root, const char *state, struct buf *out)
+static void append_alarms_or_jobs(const char *name, int status, const json_t *reply, const char *state, struct buf *out)
 {
-    const json_t *list = json_object_get(root, name);
-    size_t unreachable_nodes = json_array_size(json_object_get(root, "unreachable"));
-    bool is_first = true;
+    const json_t *list = json_object_get(reply, name);
+    size_t unreachable_nodes = json_array_size(json_object_get(reply, "unreachable"));
+    bool is_section_empty = true;
     buf_printf(out, "%-9s ", name);
     if (status != 200) {
         buf_printf(out, "unknown: status %d\n", status);
@@ -275,7 +275,7 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *ro
         if (state != NULL && strcmp(jtree_get_text(item, "state", ""), state) != 0)
             continue;
 
-        buf_append_string(out, is_first ? "" : "\n          ");
+        buf_append_string(out, is_section_empty ? "" : "\n          ");
         ctl_append_spaced(jtree_get_text(item, "kind", ""), out);
         buf_printf(out, " %s", jtree_get_text(item, "id", ""));
 
@@ -290,15 +290,15 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *ro
         const char *detail = jtree_get_text(item, "detail", "");
         buf_append_string(out, detail[0] != '\0' ? ": " : "");
         ctl_append_explained(detail, out);
-        is_first = false;
+        is_section_empty = false;
     }
 
-    if (is_first)
+    if (is_section_empty)
         buf_append_string(out, "none");
 
     /* The server collects the items from all nodes, so warn if the list may be incomplete. */
     if (unreachable_nodes > 0)
-        buf_printf(out, "%s%s did not answer", is_first ? "; " : "\n          ",
+        buf_printf(out, "%s%s did not answer", is_section_empty ? "; " : "\n          ",
                    client_plural(unreachable_nodes, "node").text);
     buf_append_string(out, "\n");
 }
@@ -358,11 +358,11 @@ static void append_nodes(const struct overview *overview, struct buf *out)
         uint64_t id = jtree_get_u64(node, "id", 0);
         const char *problem = ctl_node_problem(overview->cluster, node);
         struct buf contact = BUF_INIT;
-        uint64_t contact_ms = jtree_get_u64(node, "last_contact_ms", UINT64_MAX);
-        if (contact_ms == UINT64_MAX)
+        uint64_t since_contact_ms = jtree_get_u64(node, "last_contact_ms", UINT64_MAX);
+        if (since_contact_ms == UINT64_MAX)
             buf_append_string(&contact, "never");
         else
-            ctl_append_duration(contact_ms, &contact);
+            ctl_append_duration(since_contact_ms, &contact);
 
         ctl_add_number(table, id);
         ctl_add_text(table, node, "name");
@@ -499,7 +499,7 @@ static json_t *overview_json(const struct overview *overview)
 }
 
 /* Collects the state once, and appends it as text or JSON. Returns CTL_REFUSED if the cluster is not healthy. */
-static int refresh(struct ctl *ctl, struct buf *out)
+static int fetch_and_append_status(struct ctl *ctl, struct buf *out)
 {
     struct overview overview;
     int code = overview_fetch(ctl, &overview);
@@ -533,7 +533,7 @@ int ctl_run_status(struct ctl *ctl)
         else if (!is_first && !ctl->is_json)
             buf_append_string(&out, "\n");
 
-        code = refresh(ctl, &out);
+        code = fetch_and_append_status(ctl, &out);
         int write_code = ctl_write_and_free(&out);
         if (write_code != CTL_OK)
             return write_code;
