@@ -37,10 +37,10 @@ struct fingerprint {
 
 /* An input line with a message, or with a hole: a range of deleted or skipped seqs. */
 struct import_item {
-    uint64_t line;
+    uint64_t line; /* its number in the input, from 1 */
     struct import_target *target;
     struct range text; /* offsets in the batch; the end is exclusive */
-    struct range seqs; /* start is 0 if the line has no seq */
+    struct range seqs; /* inclusive; both are 0 if the line has no seq */
     struct import_position import_position;
     struct fingerprint fingerprint;
     uint64_t time_ms;         /* 0: none */
@@ -71,7 +71,7 @@ struct import_target {
     struct waiting_line *first_waiting, *last_waiting; /* owned */
     bool has_flushed;                                  /* flush_waiting has run for this channel */
     uint64_t first_ms;                                 /* its first timestamp; 0: none yet */
-    /* The number of the stray line on which import_position depends. 0: none. */
+    /* The number of the stray line because of which the channel's lines wait, or were given up. 0: none. */
     uint64_t stray_line;
     uint64_t stray_max_ms;    /* the latest time that such a line can have in this channel; 0: not known yet */
     bool is_stopped_by_stray; /* the lines after stray_line could not wait longer; no more are sent */
@@ -100,7 +100,7 @@ struct import_batch {
 
 /* A line with a setting, kept until the messages are stored. */
 struct deferred_setting {
-    uint64_t line;
+    uint64_t line;                /* its number in the input, from 1 */
     struct import_target *target; /* NULL: the setting is for the whole cluster */
     json_t *json;                 /* owned */
 };
@@ -143,7 +143,8 @@ struct import_worker {
     /* Used only by the worker's thread: */
     struct import_item *sent[BATCH_MAX_MESSAGES]; /* the items of the current request */
     size_t sent_count, max_items_per_request;
-    struct buf body, problem;
+    struct buf body;    /* of the current request */
+    struct buf problem; /* the text of the latest error, for the user */
     struct client_reply reply;
     struct arena arena;
 };
@@ -173,7 +174,7 @@ struct import {
      * yet. If start is 0, there are none. */
     struct range unsent;
     uint64_t unsent_stray_line;
-    struct buf text;
+    struct buf text; /* a buffer for the JSON of the current line, as it will be sent */
     struct arena arena;
 
     /* The mutex protects the members below it. */
@@ -222,13 +223,14 @@ int import_report(struct import *import, uint64_t started_ms);
 /* Computes the fingerprint of an input line, or of a message fetched from the server. */
 struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena);
 void import_free_fingerprints(struct import_target *target);
-/* Reads the end of item's channel from the server into item->target->server_end. Returns false if the import has stopped,
- * or the line has failed. */
+/* Asks the server where item's channel ends, and stores the answer in item->target->server_end. Returns false if the
+ * import has stopped, or if the server has refused the request; `item` is then already reported as failed. */
 bool import_fetch_server_end(struct import_worker *worker, struct import_item *item);
 /* Counts the outcome of a line, which is then not sent again. */
 void import_settle(struct import_worker *worker, struct import_item *item, enum outcome outcome);
-/* Decides the outcome of a line that the server has skipped because of its import position. The outcome is DUPLICATE or
- * PAYLOAD_DIFFERS if a stored message matches. Otherwise it is DELETED: a deleted message leaves nothing to compare with. */
+/* Settles a line that the server has skipped as imported before, or in a dry run would skip. To do so, it looks for the
+ * line among the channel's stored messages. The outcome is DUPLICATE or PAYLOAD_DIFFERS if one matches, and otherwise
+ * DELETED. If the messages cannot be fetched, the line fails or the import stops. */
 void import_settle_skipped(struct import_worker *worker, struct import_item *item);
 /* Decides the outcome of a line that was new to the server. stored_ms: the time that its message has there. */
 void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_sender_blocked,
@@ -242,7 +244,8 @@ void import_predict(struct import_worker *worker, struct import_item *item);
  * counts the outcome of each. Call it after the messages are stored. It returns early if the import stops.
  *
  * has_failed_lines says that some lines of the input have failed. The user will import them again, and a setting could
- * then delete or refuse their messages. So new settings are not applied, and are reported as failed. */
+ * then delete or refuse their messages. So new settings are not applied, and are reported as failed. Even without
+ * has_failed_lines, this happens to the limits of a channel that has a failed line of its own. */
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool has_failed_lines);
 void import_run_worker(void *arg); /* the function of a worker's thread; arg is its struct import_worker */

@@ -129,7 +129,8 @@ static bool fetch_stored_fingerprints(struct import_worker *worker, struct impor
         client_url_append_query_u64(&path, "start_seq", from_seq);
         client_url_append_query_u64(&path, "limit", PAGE_MESSAGES);
 
-        /* If an earlier import has stored these lines, it gave them this time or a later one. Skip older messages. */
+        /* Only this line and later ones will be compared. An import never stores a line with a time before that of its
+         * import position, so older messages cannot match. The time is 0 if the input has had none yet. */
         if (item->import_position.time_ms != 0)
             client_url_append_query_u64(&path, "since", item->import_position.time_ms);
 
@@ -203,10 +204,9 @@ void import_settle_skipped(struct import_worker *worker, struct import_item *ite
 {
     struct import_target *target = item->target;
 
-    /* The server has skipped this line, so its import position has reached the line. target->server_end has our copy of that
-     * position. If the copy is still before the line, it was never read, or the server has stored more since, for
-     * example in a request whose reply was lost. The fingerprints may then lack this line's message, so both are read
-     * again. A dry run stores nothing, and keeps its copy. */
+    /* The fingerprints are a cache. They cover the channel up to server_end, which is all zero until it is first
+     * fetched. If the server skips a line beyond that end, it has more messages than we know of, for example from a
+     * request whose reply was lost. Then fetch both anew. A dry run stores nothing, so its cache stays valid. */
     bool is_beyond_known_end = import_position_is_after(item->import_position, target->server_end.import_position);
     if (is_beyond_known_end && !import_is_dry_run(worker->import)) {
         import_free_fingerprints(target);
@@ -235,7 +235,7 @@ static enum outcome outcome_of_new(const struct import_item *item, bool is_sende
 void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_sender_blocked,
                        uint64_t stored_ms)
 {
-    import_free_fingerprints(item->target); /* the fetched messages lack this new one */
+    import_free_fingerprints(item->target); /* they lack this message, and are fetched anew if needed */
     import_settle(worker, item, outcome_of_new(item, is_sender_blocked, stored_ms));
 }
 
@@ -293,7 +293,7 @@ void import_predict(struct import_worker *worker, struct import_item *item)
     if (is_new(item))
         predict_new(worker, item);
     else if (item->is_hole)
-        import_settle(worker, item, DUPLICATE);
+        import_settle(worker, item, DUPLICATE); /* a hole has no content to compare */
     else
         import_settle_skipped(worker, item);
 }

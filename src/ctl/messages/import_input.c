@@ -122,8 +122,9 @@ static bool is_omitted_from_request(const struct import *import, const struct im
     return false;
 }
 
-/* Writes the line's JSON object for the request into the empty buffer `out`, and adds its import position. The
- * closing brace is left out, because add_to_batch may still add a timestamp. */
+/* Writes the JSON object that is sent for a line into the empty buffer `out`: the line's members, and its import
+ * position. The closing brace is left out, so that add_to_batch can append the timestamp of a retimed item. That
+ * timestamp may not be known yet, if the item has to wait for the first one of its channel. */
 static void write_request_object(struct import *import, const struct jvalue *line, const struct import_item *item,
                                  struct buf *out)
 {
@@ -174,7 +175,7 @@ static void fail_because_of_stray(struct import *import, const struct import_ite
     if (!extends_range)
         report_unsent(import);
 
-    if (import->unsent.start == 0)
+    if (import->unsent.start == 0) /* the range is empty, as it is after report_unsent */
         import->unsent.start = item->line;
     import->unsent.end = item->line;
     import->unsent_stray_line = stray_line;
@@ -194,30 +195,34 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
     item.text.start = batch->text.len;
     buf_append_bytes(&batch->text, text);
 
-    /* The text of a retimed item has no timestamp yet. time_ms is 0 if the channel has had no time to give it. */
+    /* The text of a retimed item has no timestamp, so add it now. If no line of the channel has had a timestamp,
+     * time_ms is 0, and the server chooses the time. */
     if (item.is_retimed && item.time_ms != 0)
         jwrite_member_u64(&batch->text, "timestamp", item.time_ms);
     buf_append_string(&batch->text, "}\n");
     item.text.end = batch->text.len;
     batch->items[batch->count++] = item;
 
-    /* For the final report, which tells the user how to correct each stray line. If a line without a seq was sent from
-     * below a stray line, the stray line can no longer be corrected in its place. */
+    /* The final report needs this line number for its advice on stray lines. The user must not correct a stray line
+     * above this one in place: that could change this line's import position, so that it would be stored twice. A line
+     * with a seq has no such risk. MAX is needed because lines that have waited come here late. */
     if (!import_has_seq(&item))
         import->last_sent_line_without_seq = MAX(import->last_sent_line_without_seq, item.line);
     return true;
 }
 
-/* Empties the list of a channel's waiting lines. Normally the timestamp that they waited for has come, and they all go
- * into the worker's batch. The list is also emptied when the input ends, or when waiting lines take too much memory.
- * Returns false if the import has stopped. */
+/* Ends the wait of a channel's lines, and frees the list. Returns false if the import has stopped.
+ *
+ * Normally the timestamp that they waited for has come, and they all go into the worker's batch. But the wait is cut
+ * short when the input ends, or when waiting lines take too much memory. Lines that still wait because of a stray line
+ * then fail instead. */
 static bool flush_waiting(struct import *import, struct import_target *target)
 {
     bool may_continue = true;
     target->has_flushed = true; /* from now on, no line waits for the channel's first timestamp */
 
-    /* If the channel is still waiting because of a stray line, the lines below the stray line are not safe to send.
-     * They are reported as failed, and so are all further lines of the channel. */
+    /* track_stray_line resets stray_line to 0 as soon as the lines after it are safe to send. If it is still set, these
+     * lines fail, and so will all further lines of the channel. */
     target->is_stopped_by_stray = target->stray_line != 0;
 
     while (target->first_waiting != NULL) {
@@ -255,7 +260,8 @@ static void add_waiting_line(struct import *import, const struct import_item *it
     import->waiting_bytes += sizeof(*waiting) + text.len;
 }
 
-/* Returns the time of a line's member `timestamp`, or 0 if it is not valid. */
+/* Returns a line's member `timestamp`, which must be a number of milliseconds since 1970, or 0 if it is not valid.
+ * (times_parse needs now_ms only for relative times such as "-1h", which are not numbers.) */
 static uint64_t read_time(const struct jvalue *time)
 {
     uint64_t time_ms = 0;
@@ -351,12 +357,13 @@ static void track_stray_line(const struct import *import, const struct import_it
     if (import->fixed_channel != NULL)
         return;
 
-    /* Only a time that comes from the input can end the wait. */
+    /* A retimed item has only borrowed the time of an earlier line, which says nothing about the stray line's time. */
     if (item->is_retimed)
         return;
 
-    /* The time of the stray line is unknown, but at most that of the channel's next line (line 3 in the example).
-     * Remember this bound. The first line with a time above the bound (line 4) ends the wait. */
+    /* The time of the stray line is unknown. In an input that is sorted by time, it is at most that of the channel's
+     * next line (line 3 in the example). Remember this bound. The first line with a later time (line 4) ends the
+     * wait. */
     if (target->stray_max_ms == 0)
         target->stray_max_ms = item->time_ms;
     else if (item->time_ms > target->stray_max_ms)
@@ -377,14 +384,15 @@ static bool must_wait(const struct import *import, const struct import_target *t
     return target->import_position.time_ms == 0 && !target->has_flushed;
 }
 
-/* Prepares a line with a message or a hole for sending. Normally the line then goes into its worker's batch, but it may
- * have to wait first (must_wait). Returns false if the import has stopped. */
+/* Prepares a line with a message or a hole for sending. Normally the line then goes into its worker's batch. It may
+ * have to wait first (must_wait), and it fails if a stray line has stopped its channel. Returns false if the whole
+ * import has stopped. */
 static bool queue_message(struct import *import, const struct jvalue *line, struct import_target *target)
 {
     struct import_item item = begin_item(import, line, target);
 
-    /* Track the channel's last seq, which the import of its retention limits needs. A line without a seq takes the next
-     * one. */
+    /* Track the last seq that the input gives this channel; a line without a seq takes the next one. Before retention
+     * limits are imported, it shows whether the server has further messages, which the limits could delete. */
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
 
     /* Earlier lines of the channel were given up because of a stray line. This line must not overtake them. */
@@ -413,10 +421,12 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
         return true;
     }
 
-    /* The lines that have waited go first, so that the channel keeps its order. If their wait was cut short by the
-     * memory limit, flush_waiting may give them up, and then this line fails with them. */
+    /* The lines that have waited go first, so that the channel keeps its order. */
     if (!flush_waiting(import, target))
         return false;
+
+    /* Check again: flush_waiting stops the channel if it should still wait because of a stray line, but the waiting
+     * lines have used up their memory. */
     if (target->is_stopped_by_stray) {
         fail_because_of_stray(import, &item);
         return true;
@@ -550,8 +560,8 @@ static bool hand_over_all_batches(struct import *import)
     return may_continue;
 }
 
-/* Returns a line from getline without its leading spaces and its newline. The first line may have a byte order mark
- * (BOM). */
+/* Returns a line from getline without its leading spaces and its newline. A blank line becomes empty. With
+ * may_have_bom, a UTF-8 byte order mark at the start is removed too. */
 static struct bytes trim_line(const char *raw, size_t len, bool may_have_bom)
 {
     bool has_byte_order_mark = may_have_bom && strncmp(raw, "\xef\xbb\xbf", 3) == 0;
@@ -588,7 +598,7 @@ void import_read_all(struct import *import)
     /* No later timestamp can come, so the lines that still wait are sent or reported. */
     for (struct import_target *target = import->first_target; target != NULL; target = target->next)
         flush_waiting(import, target);
-    report_unsent(import);
+    report_unsent(import); /* failed lines are reported in ranges, and the last range is still open */
     hand_over_all_batches(import);
     free(raw);
 }

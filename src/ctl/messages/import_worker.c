@@ -124,8 +124,8 @@ static void handle_result_line(struct import_worker *worker, struct import_item 
     if (jvalue_parse(result_text, /* node_depth */ 1, &worker->arena, &result, NULL) == OK)
         status = (int)client_json_u64(result, "status", 0);
 
-    /* An earlier item of the same channel has failed in this request. Leave this item to
-     * fail_lines_of_stopped_channels, unless the server says that it has stored it (201). */
+    /* If an earlier item of the same channel has failed in this request, this item will be reported as failed too, when
+     * the next request is built. The exception is an item that the server has stored nevertheless (201). */
     if (follows_failed_line(item) && status != 201)
         return;
 
@@ -173,7 +173,7 @@ static void handle_refused_request(struct import_worker *worker)
         return;
     }
 
-    /* Halve the request until the bad line is alone. */
+    /* The lines stay unsettled, so send_batch sends them again, now half as many at a time. */
     worker->max_items_per_request = worker->sent_count / 2;
     worker->sent_count = 0; /* tells send_batch to retry without a pause */
 }
@@ -325,6 +325,7 @@ void import_run_worker(void *arg)
         return_batch(worker, batch);
     }
 
-    /* The limits come last, because they could delete messages of the input. */
+    /* Retention limits come last, because they could delete messages of the input. A failed line holds back only the
+     * limits of its own channel, which import_apply_settings checks by itself. */
     import_apply_settings(worker->import, worker->client, &worker->retention_limits, /* has_failed_lines */ false);
 }

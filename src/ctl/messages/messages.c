@@ -42,7 +42,7 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
     if (strcmp(encoding, "json") == 0) {
         struct jvalue *json = NULL;
         if (client_json_read(payload, &json, &why) != OK)
-            return ctl_fail(CTL_USAGE, "the payload is %s", why.text);
+            return ctl_fail(CTL_USAGE, "the payload is %s", why.text /* "not JSON: ..." */);
         client_json_free(json); /* it was parsed only to check it */
         buf_append_bytes(body, payload);
     } else if (strcmp(encoding, "base64") == 0) {
@@ -85,7 +85,7 @@ static int show_sent(struct ctl *ctl, struct client_reply *reply)
     struct jvalue *json = NULL;
     struct why why = {0};
     if (client_json_read(buf_bytes(&reply->body), &json, &why) != OK)
-        return ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply->server, why.text);
+        return ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply->server, why.text /* "not JSON: ..." */);
 
     int code = CTL_OK;
     if (ctl->is_json) {

@@ -207,11 +207,11 @@ static bool is_same_value(const char *name, const json_t *a, const json_t *b)
            times_parse_duration(bytes_of_string(json_string_value(b)), UINT64_MAX, &b_ms) && a_ms == b_ms;
 }
 
-/* Decides whether the limits or the rule of an input line (`imported`) may be set. `existing` is what the cluster has now,
- * and is empty or NULL if it has nothing. Frees `existing`.
+/* Checks the limits or the rule of an input line (`imported`) against what the cluster has now (`existing`, which is
+ * empty or NULL if it has nothing). Frees `existing`, and sets setting->already_exists.
  *
- * If the cluster has the setting, this sets setting->already_exists, and refuses the line unless the values are equal.
- * Otherwise CTL_OK means that the caller may create the setting. */
+ * If the setting exists, CTL_OK means that the values are equal, and nothing is left to do. If it is new, CTL_OK means
+ * that the caller may create it. Any other result fails the line. */
 static int check_against_existing_take(struct ctl_setting *setting, json_t *existing, const json_t *imported)
 {
     /* Compare the two member by member. In the input, null means "not set", so use a copy without such members. */
@@ -252,8 +252,9 @@ static int check_no_later_messages(struct ctl_setting *setting)
     return code;
 }
 
-/* Sets the limits of setting->channel, unless the comparison with the cluster finds that it has some. Without --yes
- * (setting->may_delete), refuses limits that could delete messages that are not from the imported file. */
+/* Sets the retention limits of setting->channel. If the channel already has limits, they stay, and the line fails
+ * unless they are equal. Without --yes (setting->may_delete), refuses limits that could delete messages that are not
+ * from the imported file. */
 static int import_limits(struct ctl_setting *setting, const json_t *imported)
 {
     struct buf path = BUF_INIT;
@@ -261,7 +262,7 @@ static int import_limits(struct ctl_setting *setting, const json_t *imported)
     ctl_channel_path(setting->channel, "/retention", &path);
     int code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
     if (code == CTL_OK)
-        code = check_against_existing_take(setting, limits_of(reply), imported);
+        code = check_against_existing_take(setting, limits_of(reply), imported); /* sets already_exists */
 
     if (code == CTL_OK && !setting->already_exists && !setting->may_delete)
         code = check_no_later_messages(setting);
@@ -290,8 +291,8 @@ static int check_rule_deletes_nothing(struct ctl_setting *setting, const char *p
     return CTL_REFUSED;
 }
 
-/* Creates a retention rule, unless the cluster has one with that name. Without --yes (setting->may_delete), refuses
- * a rule that would delete messages at once. */
+/* Creates a retention rule. If the cluster has one with that name, it stays, and the line fails unless the two are
+ * equal. Without --yes (setting->may_delete), refuses a rule that would delete messages at once. */
 static int import_rule(struct ctl_setting *setting, const json_t *rule)
 {
     /* The rule becomes the body of a request. With a member "dry_run", the server could accept it without setting
@@ -312,7 +313,7 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
         if (existing == NULL && strcmp(jtree_get_text(item, "name", ""), name) == 0)
             existing = request_form_of(item);
     if (code == CTL_OK)
-        code = check_against_existing_take(setting, existing, rule);
+        code = check_against_existing_take(setting, existing, rule); /* sets already_exists; frees `existing` */
 
     if (code == CTL_OK && !setting->already_exists && !setting->may_delete)
         code = check_rule_deletes_nothing(setting, buf_string(&path), body);
@@ -357,7 +358,8 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
     return code;
 }
 
-/* Reads the blocked users into the keys of the map setting->blocked_users. */
+/* Fetches all pages of the list of blocked users, and on success sets setting->blocked_users. That map is used as a
+ * set: its keys are the users, and its values only have to differ from NULL. */
 static int fetch_blocked_users(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
@@ -368,7 +370,7 @@ static int fetch_blocked_users(struct ctl_setting *setting)
     while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
         code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &page);
         JTREE_EACH (item, json_object_get(page, "blocks"))
-            map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), /* any pointer */ setting->client);
+            map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), /* not NULL */ setting->client);
     }
     buf_done(&path);
 
@@ -402,8 +404,8 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     if (code != CTL_OK || setting->already_exists)
         return code;
 
-    /* The user will import failed lines again, and the block could make the server refuse them. A dry run blocks no
-     * one, and may go on. */
+    /* Failed lines will be corrected and imported again. They may be messages of this user, which the server would then
+     * refuse, so do not block the user yet. A dry run blocks no one, and may go on. */
     if (setting->has_failed_lines && !setting->is_dry_run)
         return refuse(setting, OTHER_LINES_FAILED);
 

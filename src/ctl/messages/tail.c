@@ -19,7 +19,7 @@ enum { DEFAULT_NEWEST_MESSAGES = 10, PAGE_MESSAGES = 1000, LIMIT_MAX = 10000, RE
 struct tail_printer {
     struct ctl *ctl;
     struct ctl_channel channel;
-    uint64_t shown_through_seq; /* the last seq that was shown */
+    uint64_t shown_through_seq; /* messages up to this seq are shown already, or not wanted */
     char resume_position[128];  /* where to resume the stream, from the last page or event; empty: none yet */
     struct buf line;            /* incomplete line of the stream */
     int code;
@@ -129,9 +129,10 @@ static int show_stored(struct tail_printer *tail)
         needs_next_page = wants_all_pages && client_json_bool(page, "more", false);
 
         if (request_code == CTL_OK)
-            show_page(tail, page);
+            show_page(tail, page); /* advances shown_through_seq, after which the next page begins */
 
-        /* The newest messages reach the end of the channel, so --follow continues from there. */
+        /* Without --after-seq, the page has the newest messages. So --follow must show only what comes after the
+         * channel's last seq, even if the message with that seq is deleted and was not shown. */
         if (request_code == CTL_OK && !flags->has_after_seq)
             tail->shown_through_seq = client_json_u64(page, "last_seq", tail->shown_through_seq);
         client_json_free(page);
@@ -167,7 +168,7 @@ static void handle_event(struct tail_printer *tail)
     }
 
     const char *kind = client_json_text(event, "event", "");
-    const struct jvalue *data = client_json_find(event, "data"); /* may be NULL, which show_* accept */
+    const struct jvalue *data = client_json_find(event, "data"); /* NULL if missing; nothing is shown then */
     if (strcmp(kind, "message") == 0)
         show_unless_seen(tail, data);
     else if (strcmp(kind, "edit") == 0 && data != NULL)
@@ -208,8 +209,8 @@ static void read_stream(struct tail_printer *tail)
 
     ctl_channel_path(&tail->channel, "/messages:tail", &path);
 
-    /* Tell the server where to start. Until the first event has come, that is after the last message shown. From then
-     * on, it is after the last event, whose id goes into the header Last-Event-ID. */
+    /* Tell the server where to start. Each page of stored messages and each event comes with a position, and the latest
+     * one goes into the header Last-Event-ID. Without a position, start after the last message shown. */
     if (tail->resume_position[0] == '\0')
         client_url_append_query_u64(&path, "after_seq", tail->shown_through_seq);
     append_consistency_parameter(tail, &path);
@@ -224,7 +225,7 @@ static void read_stream(struct tail_printer *tail)
                                            .on_data = on_data,
                                            .arg = tail};
 
-    buf_clear(&tail->line);
+    buf_clear(&tail->line); /* the previous stream may have broken off within a line */
     enum err err = client_call(tail->ctl->client, &request, &reply, &why);
     bool is_refused = err == OK && reply.status >= 400;
     bool is_busy = reply.status == 503 || reply.status == 429;

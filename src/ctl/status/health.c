@@ -54,6 +54,7 @@ static int ask_all(struct ctl *ctl)
         int server_code = ask_health(ctl, i, ctl->flags.is_ready, /* shows_url */ !ctl->is_json, &reply, &answer);
         code = code == CTL_OK ? server_code : code;
 
+        /* Both forms of the output are built, and one is printed below. A value of NULL omits its JSON member. */
         json_array_append_new(servers,
                               JTREE_OBJECT({"server", jtree_text(client_server(ctl->client, i))},
                                            {"ok", json_boolean(server_code == CTL_OK)},
@@ -162,7 +163,8 @@ static bool check_health(struct ctl *ctl, struct buf *summary)
     return http_status == 200 && has_all_leaders && has_all_replicas;
 }
 
-/* Polls until the cluster is healthy. --wait limits the whole wait. */
+/* Polls until the cluster is healthy, or the time given with --wait is over, and prints the result. Meanwhile a
+ * progress line shows what is still wrong. */
 static int wait_until_healthy(struct ctl *ctl)
 {
     struct client_line progress;
@@ -172,7 +174,8 @@ static int wait_until_healthy(struct ctl *ctl)
 
     bool is_healthy = check_health(ctl, &summary);
     while (!is_healthy && clock_mono_ms() + POLL_MS < deadline_ms) {
-        /* The text also serves as the state, so that each change of it is shown at once. */
+        /* The progress line is updated at once only if its `state` changes. Every new summary should appear at once, so
+         * it is passed as the state too. */
         client_line_set(&progress, /* state */ buf_string(&summary), /* text */ buf_string(&summary));
         ctl_sleep_ms(POLL_MS);
         is_healthy = check_health(ctl, &summary);
@@ -192,12 +195,14 @@ static int wait_until_healthy(struct ctl *ctl)
     return code;
 }
 
+/* Runs `health`: asks each server once, or with --wait, polls until the whole cluster is healthy. */
 int ctl_run_health(struct ctl *ctl)
 {
     if (!ctl->flags.has_wait)
         return ask_all(ctl);
 
-    /* A server that hangs must not use up the time of --wait, so each request gets a short time limit. */
+    /* A server that hangs must not use up the time of --wait. So replace the HTTP client with one that has a short time
+     * limit for each request. */
     client_free(ctl->client);
     struct client_access limited = ctl->access;
     if (limited.timeout_ms > ASK_TIMEOUT_MS)

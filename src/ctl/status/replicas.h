@@ -8,7 +8,11 @@
 
 struct ctl_replica {
     bool is_known; /* whether match_index, applied_index and lag are known; if not, they are 0 */
-    uint64_t slot, node, match_index, applied_index, lag, transfer_bytes, transfer_total_bytes, eta_ms;
+    uint64_t slot, node;
+    uint64_t match_index, applied_index; /* the last log entry that the replica has stored, and that it has applied */
+    uint64_t lag;                        /* in log entries */
+    /* The progress of a copy of the slot's data to this replica. All are 0 if no copy runs. */
+    uint64_t transfer_bytes, transfer_total_bytes, eta_ms;
     const char *role, *state, *consistency_check_result; /* borrowed from the reply to /v1/slots */
 };
 

@@ -155,7 +155,8 @@ static void overview_done(struct overview *overview)
 
 /* ---- as text ------------------------------------------------------------------------------------ */
 
-/* Appends the line "logs", with the sums over all slots of `root`, the reply to /v1/slots. */
+/* Appends the line "logs": the number and size of the log entries, the number of records of past deletes, and the
+ * number of channels. Each is the sum over all slots in `root`, the reply to /v1/slots. */
 static void append_log_sums(const json_t *root, struct buf *out)
 {
     uint64_t entries = 0, bytes = 0, deletes = 0, channels = 0;
@@ -315,7 +316,7 @@ static void append_overdue(const struct overview *overview, struct buf *out)
         buf_printf(out, "%snone\n", label);
 
     JTREE_EACH (item, list) {
-        uint64_t slot = jtree_get_u64(item, "slot", UINT64_MAX);
+        uint64_t slot = jtree_get_u64(item, "slot", /* if the work has no slot */ UINT64_MAX);
         buf_printf(out, "%s%s, node %" PRIu64, label, jtree_get_text(item, "work", ""), jtree_get_u64(item, "node", 0));
         if (slot != UINT64_MAX)
             buf_printf(out, ", slot %" PRIu64, slot);
@@ -358,7 +359,7 @@ static void append_nodes(const struct overview *overview, struct buf *out)
         uint64_t id = jtree_get_u64(node, "id", 0);
         const char *problem = ctl_node_problem(overview->cluster, node);
         struct buf contact = BUF_INIT;
-        uint64_t since_contact_ms = jtree_get_u64(node, "last_contact_ms", UINT64_MAX);
+        uint64_t since_contact_ms = jtree_get_u64(node, "last_contact_ms", /* if null */ UINT64_MAX);
         if (since_contact_ms == UINT64_MAX)
             buf_append_string(&contact, "never");
         else
