@@ -95,7 +95,8 @@ void alarms_run(struct request *req)
     reports_collect(req, reply_with_alarms, /* arg */ NULL);
 }
 
-/* Parses the alarm id "<node>-<kind>". The router has put this part of the path into req->name. */
+/* Parses the alarm id "<node>-<kind>", such as "2-slow_disk". Node ids begin at 1. The router has put this part of the
+ * path into req->name. */
 static enum err parse_alarm_id(struct request *req, node_id *ret_node, enum node_alarm_kind *ret_kind, struct why *why)
 {
     struct bytes text = req->name;

@@ -21,17 +21,17 @@
 #include "sys/log.h"
 
 enum stage {
-    STAGE_START_READ, /* the next slot needs its linearizable read */
-    STAGE_OPEN,       /* the read was started; when it has ended, the slot is opened */
-    STAGE_BEGIN,      /* the slot is open, and its header is not sent yet */
-    STAGE_ROWS,       /* its rows are being sent */
-    STAGE_FAILED,     /* the error was sent; next, the connection is broken off */
+    STAGE_START_READ,   /* the next slot needs its linearizable read */
+    STAGE_OPEN_SLOT,    /* the read was started; when it has ended, the slot is opened */
+    STAGE_WRITE_HEADER, /* the slot is open, and its header is not sent yet */
+    STAGE_WRITE_ROWS,   /* its rows are being sent */
+    STAGE_FAILED,       /* the error was sent; next, the connection is broken off */
 };
 
 struct stream {
     enum stage stage;
-    struct backup_head head; /* of the current slot */
-    uint32_t end_slot;
+    struct backup_head head;      /* of the current slot */
+    uint32_t end_slot;            /* one past the last slot of the backup */
     struct backup_writer *writer; /* owned */
     struct msg_backup *reader;    /* owned; NULL: no slot is open */
 };
@@ -51,7 +51,7 @@ static void start_slot_read(struct request *req, struct stream *stream, request_
     /* The backup states that it has every write that was acknowledged before known_ms. That holds only if the time is
      * taken before the read begins. */
     stream->head.known_ms = node_time_ms(http_node(req->http));
-    stream->stage = STAGE_OPEN;
+    stream->stage = STAGE_OPEN_SLOT;
     request_prepare_read(req, &req->call, stream->head.slot, NODE_LINEARIZABLE);
     req->call.deadline_ms =
         clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms); /* a full timeout for each slot */
@@ -63,11 +63,12 @@ static enum err open_slot(struct request *req, struct stream *stream, struct why
 {
     if (req->call.err != OK)
         return why_set(why, req->call.err, "%s", req->call.why.text);
-    stream->stage = STAGE_BEGIN;
+    stream->stage = STAGE_WRITE_HEADER;
     return node_open_backup(http_node(req->http), &stream->head, &stream->reader, why);
 }
 
-/* Writes the next rows of the open slot. After the last row, closes the slot and moves on to the next. */
+/* Writes the next rows of the open slot to the reply. After the last row, writes the slot's end record, closes the
+ * slot, and moves on to the next. */
 static enum err write_rows(struct request *req, struct stream *stream, struct why *why)
 {
     struct bytes rows;
@@ -109,14 +110,14 @@ static enum stream_next stream_more(struct request *req)
     case STAGE_START_READ:
         start_slot_read(req, stream, /* next */ NULL);
         return STREAM_WAITS;
-    case STAGE_OPEN:
+    case STAGE_OPEN_SLOT:
         err = open_slot(req, stream, &why);
         break;
-    case STAGE_BEGIN:
+    case STAGE_WRITE_HEADER:
         backup_write_begin(stream->writer, &stream->head, &req->out);
-        stream->stage = STAGE_ROWS;
+        stream->stage = STAGE_WRITE_ROWS;
         break;
-    case STAGE_ROWS:
+    case STAGE_WRITE_ROWS:
         err = write_rows(req, stream, &why);
         break;
     case STAGE_FAILED:
@@ -155,20 +156,20 @@ static void begin_stream(struct request *req)
 }
 
 /* Checks that this node has a replica of every slot, which a backup of all slots needs. */
-static enum err check_holds_all(struct node *node, struct why *why)
+static enum err check_holds_all_slots(struct node *node, struct why *why)
 {
     struct node_slot *slot = alloc(sizeof(*slot));
-    uint32_t count = node_slot_count(node), replica_count = 0;
-    for (uint32_t i = 0; i < count; i++)
-        replica_count += node_get_slot_without_counts(node, i, slot) && slot->holds;
+    uint32_t slot_count = node_slot_count(node), held_count = 0;
+    for (uint32_t i = 0; i < slot_count; i++)
+        held_count += node_get_slot_without_counts(node, i, slot) && slot->holds;
     free(slot);
 
-    if (replica_count == count)
+    if (held_count == slot_count)
         return OK;
     return why_set(why, ERR_CONFLICT,
                    "this node holds %u of %u slots: use 'lethectl backup', or get one 'slot' after the other "
                    "from a node that holds it, and join the replies",
-                   replica_count, count);
+                   held_count, slot_count);
 }
 
 /* GET /v1/admin/backup: checks the request, and starts the read of the first slot. The backup has the slot that the
@@ -179,7 +180,7 @@ void backup_run(struct request *req)
     struct stream *stream = req->state = arena_zero(&req->arena, sizeof(*stream));
     struct why why = {.err = OK};
     bool has_slot = query_has(&req->query, "slot");
-    uint64_t slot = 0;
+    uint64_t slot = 0; /* the first slot to send; stays 0 without the parameter */
     stream->head.is_differential = query_has(&req->query, "since_index");
 
     /* The route requires the role admin. A backup reveals messages, so the client's token also needs the role read. */
@@ -191,7 +192,7 @@ void backup_run(struct request *req)
     if (err == OK)
         err = query_number(&req->query, "slot", 0, node_slot_count(node) - 1, &slot, &why);
     if (err == OK && !has_slot)
-        err = check_holds_all(node, &why);
+        err = check_holds_all_slots(node, &why);
     if (err == OK)
         err = request_admit_reader(req, &why); /* counts towards the limit on streams */
     if (err != OK) {

@@ -71,7 +71,8 @@ static json_t *last_backup_json(const struct node *node, enum node_backup_kind k
     return JTREE_OBJECT({"ended_at", jtree_u64(ended_ms)}, {"age_ms", jtree_u64(now_ms - MIN(ended_ms, now_ms))});
 }
 
-/* Returns the reply of GET /v1/cluster, without the reports. */
+/* Returns the reply of GET /v1/cluster, without the reports. "cluster_name" is the configured name, and "cluster_id" is
+ * a random id. "copies" says how many replicas are up in the slot that has the fewest, and how many it should have. */
 static json_t *cluster_json(struct request *req, const struct node_cluster *cluster)
 {
     struct node_copies copies = node_get_copies(http_node(req->http));
@@ -204,7 +205,7 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local_route, cons
 
 /* Copies this node's view of a slot. Unless req->is_long is set, it does not wait for the disk, and may leave the
  * counts out. Returns false if there is no such slot. */
-static bool get_view_if_slot_exists(struct request *req, uint32_t number, struct node_slot *ret)
+static bool copy_local_view_if_slot_exists(struct request *req, uint32_t number, struct node_slot *ret)
 {
     memset(ret, 0, sizeof(*ret));
     if (req->is_long)
@@ -240,9 +241,9 @@ struct slot_walk {
     request_handler *on_end;
     /* For slots_check_stop: */
     request_handler *on_safe;
-    struct why refusal; /* why this node must not stop; err OK: no slot has given a reason */
-    bool is_unknown;    /* the reason is only that a slot's state is not known */
-    bool shows_counts;  /* on_slot needs the counters that are read from the store */
+    struct why refusal;        /* why this node must not stop; err OK: no slot has given a reason */
+    bool is_refusal_uncertain; /* the reason is only that a slot's state is not known */
+    bool needs_counts;         /* on_slot needs the counts of each slot; set only by slots_run */
 };
 
 static bool is_led_here(const struct request *req, const struct node_slot *slot)
@@ -252,7 +253,7 @@ static bool is_led_here(const struct request *req, const struct node_slot *slot)
 
 /* Returns whether the slot has a leader that can be asked. During a transfer of leadership it counts as having one,
  * because a call waits for the next leader. */
-static bool has_leader(const struct node_slot *slot)
+static bool has_leader_to_ask(const struct node_slot *slot)
 {
     return slot->leader != 0 || slot->in_handover;
 }
@@ -268,7 +269,7 @@ static void prepare_view_call(struct request *req, struct node_call *call, uint3
 
 /* Copies the leader's view to *slot, and frees the call's result. Returns false, and leaves *slot unchanged, if the
  * call did not return a view. */
-static bool take_view(const struct node_call *call, struct node_slot *slot)
+static bool copy_view_and_free_result(const struct node_call *call, struct node_slot *slot)
 {
     bool has_view = call->err == OK && call->admin != NULL && call->admin->has_slot;
     if (has_view)
@@ -284,15 +285,17 @@ static void visit_group(struct request *req, struct slot_walk *walk, const struc
 {
     uint32_t next_call = 0;
     for (; walk->next_slot < walk->group_end; walk->next_slot++) {
-        if (!get_view_if_slot_exists(req, walk->next_slot, walk->view))
+        if (!copy_local_view_if_slot_exists(req, walk->next_slot, walk->view))
             continue;
 
         /* The leader's view replaces the local one, if it has arrived. */
         bool is_leader_view = false;
         if (next_call < count && calls[next_call].slot == walk->next_slot) {
-            is_leader_view = take_view(&calls[next_call], walk->view);
+            is_leader_view = copy_view_and_free_result(&calls[next_call], walk->view);
             next_call++;
         }
+
+        /* If this node is the leader, its own view is the leader's view, even if the call has failed. */
         walk->on_slot(req, walk->view, is_leader_view || is_led_here(req, walk->view));
     }
 }
@@ -319,6 +322,7 @@ static void continue_walk(struct request *req)
 {
     struct slot_walk *walk = req->state;
     while (walk->next_slot < walk->slots_count) {
+        /* After a long stretch of work, let other requests use this thread, and continue here later. */
         if (request_should_yield(req)) {
             request_yield(req, continue_walk);
             return;
@@ -329,14 +333,14 @@ static void continue_walk(struct request *req)
         struct node_call *calls = walk->calls;
         walk->group_end = walk->next_slot;
         for (; walk->group_end < walk->slots_count && calls_count < SLOTS_AT_ONCE; walk->group_end++) {
-            if (!get_view_if_slot_exists(req, walk->group_end, walk->view))
+            if (!copy_local_view_if_slot_exists(req, walk->group_end, walk->view))
                 continue;
 
             /* If the reply needs counts that are not in memory, run this function again on a thread that may read the
              * disk. It can gather the group anew, because the calls are only prepared here, and not yet sent. */
-            if (walk->shows_counts && retry_if_counts_need_disk(req, walk->view, continue_walk))
+            if (walk->needs_counts && retry_if_counts_need_disk(req, walk->view, continue_walk))
                 return;
-            if (has_leader(walk->view))
+            if (has_leader_to_ask(walk->view))
                 prepare_view_call(req, &calls[calls_count++], walk->group_end);
         }
 
@@ -364,7 +368,7 @@ static struct slot_walk *new_walk(struct request *req)
 
 /* Appends one slot to the reply of GET /v1/slots. It writes the text right away, because a JSON tree of all slots would
  * take about ten times as much memory. */
-static void list_slot(struct request *req, const struct node_slot *slot, bool is_leader_view)
+static void append_slot(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     jtree_append_take(&req->out, slot_json(slot, /* is_local_route */ false, is_leader_view ? "leader" : "local"));
 }
@@ -373,8 +377,8 @@ static void list_slot(struct request *req, const struct node_slot *slot, bool is
 void slots_run(struct request *req)
 {
     struct slot_walk *walk = new_walk(req);
-    walk->on_slot = list_slot;
-    walk->shows_counts = true;
+    walk->on_slot = append_slot;
+    walk->needs_counts = true;
     walk->on_end = finish_slot_list;
 
     buf_append_string(&req->out, "{\"slots\":[");
@@ -387,25 +391,25 @@ void slots_run(struct request *req)
 static void check_slot_needs_node(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     struct slot_walk *walk = req->state;
-    bool is_needed = false, has_unheard = false;
+    bool majority_needs_this_node = false, has_unheard_replica = false;
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
-        is_needed |= (replica->node == node_self(http_node(req->http))) && replica->is_needed;
-        has_unheard |= replica->unheard && replica->state != NODE_DOWN;
+        majority_needs_this_node |= (replica->node == node_self(http_node(req->http))) && replica->is_needed;
+        has_unheard_replica |= replica->unheard && replica->state != NODE_DOWN;
     }
 
     if (walk->refusal.err != OK) /* an earlier slot has already given a reason */
         return;
-    if (is_leader_view && !is_needed)
+    if (is_leader_view && !majority_needs_this_node)
         return;
 
     /* The stop is refused. In two cases the cause may be only a lack of information: the leader has not answered, or it
-     * is newly elected and has not heard from a replica that may well be up to date (has_unheard). is_unknown then
+     * is newly elected and has not heard from a replica that may well be up to date (has_unheard_replica). is_refusal_uncertain then
      * makes the check repeat for a moment before the client gets the refusal. */
-    walk->is_unknown = !is_leader_view || has_unheard;
+    walk->is_refusal_uncertain = !is_leader_view || has_unheard_replica;
     why_set(&walk->refusal, ERR_NEEDS_MAINTENANCE,
-            walk->is_unknown ? "it is not known whether slot %u needs this node"
-                             : "slot %u would lose its majority without this node",
+            walk->is_refusal_uncertain ? "it is not known whether slot %u needs this node"
+                                       : "slot %u would lose its majority without this node",
             slot->slot);
 }
 
@@ -430,7 +434,7 @@ static void finish_stop_check(struct request *req)
 
     /* A new leader needs time to hear from its replicas. So while the result is unknown, repeat the check for a moment
      * before refusing. */
-    if (walk->is_unknown && request_wait_seen(req, repeat_stop_check))
+    if (walk->is_refusal_uncertain && request_wait_seen(req, repeat_stop_check))
         return;
     reply_problem(req, walk->refusal.err, &walk->refusal);
 }
@@ -457,7 +461,7 @@ static void reply_with_slot(struct request *req, const struct node_slot *slot, b
 static void on_view_answered(struct request *req)
 {
     struct node_slot *slot = req->state;
-    bool is_leader_view = take_view(&req->call, slot);
+    bool is_leader_view = copy_view_and_free_result(&req->call, slot);
     reply_with_slot(req, slot, /* is_local_route */ false, is_leader_view ? "leader" : "local");
 }
 
@@ -466,7 +470,7 @@ static void on_view_answered(struct request *req)
 static void show_slot(struct request *req, bool is_local_route)
 {
     struct node_slot *slot = req->state = arena_alloc(&req->arena, sizeof(*slot));
-    if (!get_view_if_slot_exists(req, req->slot, slot)) {
+    if (!copy_local_view_if_slot_exists(req, req->slot, slot)) {
         struct why why;
         why_set(&why, ERR_NOT_FOUND, "this node has no replica of slot %u", req->slot);
         reply_problem(req, ERR_NOT_FOUND, &why);
@@ -481,7 +485,7 @@ static void show_slot(struct request *req, bool is_local_route)
         reply_with_slot(req, slot, /* is_local_route */ true, "local");
     } else if (is_led_here(req, slot)) {
         reply_with_slot(req, slot, /* is_local_route */ false, "leader");
-    } else if (has_leader(slot)) {
+    } else if (has_leader_to_ask(slot)) {
         /* Another node is the leader. Ask it for its view. */
         prepare_view_call(req, &req->call, req->slot);
         request_wait_calls(req, &req->call, 1, on_view_answered);
@@ -512,8 +516,10 @@ static void on_leader_transferred(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    /* Wait a moment until this node knows the new leader too, so that the client's next request finds it. */
-    bool is_behind = get_view_if_slot_exists(req, req->slot, slot) && slot->leader != req->call.leader;
+    /* req->call.leader is the new leader. Wait until this node knows it too, so that the client's next request finds
+     * it. The wait runs this function again after a short delay. After two seconds it gives up, and the reply is sent
+     * anyway. */
+    bool is_behind = copy_local_view_if_slot_exists(req, req->slot, slot) && slot->leader != req->call.leader;
     if (is_behind && request_wait_seen(req, on_leader_transferred))
         return;
 
@@ -526,7 +532,7 @@ void transfer_leader_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
-    uint64_t to = 0;
+    uint64_t to = 0; /* stays 0 if not given */
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_number(body, "to", 1, CLUSTER_NODE_ID_MAX, &to, /* ret_has */ NULL, &why);
