@@ -10,7 +10,8 @@
  *   timestamp appeared. The server stores only lines after the highest position that it has seen.
  * - A fingerprint has two hashes of a message. id_hash covers its sender and its client_msg_no (an optional id that the
  *   sender gives it), and content_hash covers its sender and its payload.
- * - target->stored_fingerprints is for the server's messages, and target->server_end says where the channel ends there. */
+ * - target->stored_fingerprints is for the server's messages.
+ * - target->server_end says where the channel ends on the server. */
 #include "ctl/messages/import.h"
 
 #include "base/hash.h"
@@ -89,8 +90,8 @@ static struct jvalue *get_with_retries(struct import_worker *worker, struct impo
     return ret;
 }
 
-/* The callback of fetch_stored_fingerprints: adds a message of the server to target->stored_fingerprints. The values of that map are
- * numbers, cast to pointers. */
+/* The callback of fetch_stored_fingerprints: adds a message of the server to target->stored_fingerprints. The values of
+ * that map are numbers, cast to pointers. */
 static void add_stored_fingerprint(const struct ctl_item *page_item, void *arg)
 {
     struct import_target *target = arg;
@@ -219,8 +220,8 @@ void import_settle_skipped(struct import_worker *worker, struct import_item *ite
     import_settle(worker, item, match_stored(target->stored_fingerprints, item->fingerprint));
 }
 
-/* Returns the outcome of a line that was new to the server. is_sender_blocked: its sender is blocked, so that it was not
- * stored. stored_ms: the time that its message has on the server. */
+/* Returns the outcome of a line that was new to the server. The message of a blocked sender was not stored. For any
+ * other, stored_ms is the time that it has on the server. */
 static enum outcome outcome_of_new(const struct import_item *item, bool is_sender_blocked, uint64_t stored_ms)
 {
     if (item->is_hole)

@@ -30,9 +30,9 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
         return;
     }
 
-    /* A dry run checks that the seq of each line follows target->server_end.last_seq. That value is read from the server on
-     * first use, and then advances as if the lines were stored. Advance it past this line too, or the next line would
-     * be reported for skipping a seq. */
+    /* A dry run checks that the seq of each line follows target->server_end.last_seq. That value is read from the
+     * server on first use, and then advances as if the lines were stored. Advance it past this line too, or the next
+     * line would be reported for skipping a seq. */
     if (!import_has_seq(item))
         return;
     if (!target->server_end.is_fetched && !import_fetch_server_end(worker, item))

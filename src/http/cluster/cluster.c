@@ -404,8 +404,8 @@ static void check_slot_needs_node(struct request *req, const struct node_slot *s
         return;
 
     /* The stop is refused. In two cases the cause may be only a lack of information: the leader has not answered, or it
-     * is newly elected and has not heard from a replica that may well be up to date (has_unheard_replica). is_refusal_uncertain then
-     * makes the check repeat for a moment before the client gets the refusal. */
+     * is newly elected and has not heard from a replica that may well be up to date (has_unheard_replica).
+     * is_refusal_uncertain then makes the check repeat for a moment before the client gets the refusal. */
     walk->is_refusal_uncertain = !is_leader_view || has_unheard_replica;
     why_set(&walk->refusal, ERR_NEEDS_MAINTENANCE,
             walk->is_refusal_uncertain ? "it is not known whether slot %u needs this node"
