@@ -40,7 +40,7 @@ struct store {
 
     atomic_uint_fast64_t writes, synced_writes, written_bytes;
     atomic_uint_fast64_t unflushed_bytes; /* written since the last flush began */
-    uint64_t flush_bytes;                 /* a flush is due after this many written bytes; see store_is_flush_due */
+    uint64_t flush_threshold_bytes;       /* a flush is due when unflushed_bytes reaches this */
     atomic_uint_fast32_t tombstones;      /* range tombstones written since the last flush */
     atomic_bool is_compacting_over;       /* store_stop_compacting was called */
     atomic_bool flush_failed;             /* the flush that too many range tombstones started has failed */

@@ -188,12 +188,12 @@ static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint6
 
     *ret_bytes = 0;
     while ((err = read_record(&reader, why)) == OK) {
-        uint64_t number = rocks_batch_number(buf_bytes(&reader.record));
-        if (number > last_batch)
+        uint64_t batch_number = rocks_batch_number(buf_bytes(&reader.record));
+        if (batch_number > last_batch)
             break;
 
         /* Number 0 is not a batch of ours, but a record that RocksDB writes when it opens a database. */
-        if (number != 0)
+        if (batch_number != 0)
             *ret_bytes = reader.offset;
     }
 
@@ -264,7 +264,7 @@ enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why)
 
 /* Copies the first `bytes` of a file to a file in memory. That copy has no name, so a crash cannot leave behind
  * messages that no delete would reach. Closes *fd, and replaces it with the descriptor of the copy. */
-static enum err replace_with_prefix(int *fd, uint64_t bytes, struct why *why)
+static enum err replace_with_shortened_copy(int *fd, uint64_t bytes, struct why *why)
 {
     int copy = memfd_create("lethe-wal", MFD_CLOEXEC);
     if (copy < 0)
@@ -298,7 +298,7 @@ static enum err add_to_preview(struct rocks_wal_preview *preview, const struct r
     /* The cut shortens the last file that it keeps. The real file must not change, so use a shortened copy in
      * memory. */
     if (i == cut->last_file)
-        err = replace_with_prefix(fd, cut->last_file_bytes, why);
+        err = replace_with_shortened_copy(fd, cut->last_file_bytes, why);
     if (err != OK)
         return err;
 

@@ -136,7 +136,7 @@ static enum err check_identity(const struct store_identity *found, const struct 
 }
 
 /* Reads the start counter and the nonces of the last starts into store->identity. */
-static enum err read_boot(struct store *store, struct why *why)
+static enum err read_start_counter(struct store *store, struct why *why)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
@@ -172,7 +172,7 @@ static void add_start_to_identity(struct store_identity *identity, const uint8_t
 
 /* Increments the start counter, and writes it with the nonce of this start. The first time, also writes the
  * identity. */
-static enum err write_boot(struct store *store, const uint8_t nonce[STORE_NONCE_BYTES], struct why *why)
+static enum err write_start_counter(struct store *store, const uint8_t nonce[STORE_NONCE_BYTES], struct why *why)
 {
     struct store_key key;
     struct store_batch *batch = store_batch_new(store);
@@ -261,11 +261,11 @@ static enum err check_promises(struct store *store, struct why *why)
 
 /* Sets *ret to whether the Raft log of any slot is behind its promise, or damaged. Fails only if the disk cannot be
  * read. */
-static enum err find_slot_behind(struct store *store, bool *ret, struct why *why)
+static enum err detect_slot_behind(struct store *store, bool *ret_is_any_behind, struct why *why)
 {
     struct why check_why = {0};
     enum err err = check_promises(store, &check_why);
-    *ret = err != OK;
+    *ret_is_any_behind = err != OK;
     return err == ERR_DISK_FAILED ? why_set(why, err, "%s", check_why.text) : OK;
 }
 
@@ -274,10 +274,10 @@ static enum err find_slot_behind(struct store *store, bool *ret, struct why *why
  * the case if a power cut may have taken the newest promises, and the Raft log shows a sign of loss.
  *
  * boot_id identifies the current boot of the machine; 0: unknown. */
-static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, struct why *why)
+static enum err detect_hidden_loss(struct store *store, uint64_t boot_id, bool *ret_is_suspect, struct why *why)
 {
-    *ret = store->promise == NULL || store->log == NULL;
-    if (*ret)
+    *ret_is_suspect = store->promise == NULL || store->log == NULL;
+    if (*ret_is_suspect)
         return OK;
 
     /* No promise was lost if the machine has not rebooted, because the page cache keeps unsynced writes. Nor was one
@@ -295,14 +295,14 @@ static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, s
     raftlog_get_places(store->log, &places);
     bool is_damaged_after_cover = places.damaged_to > cover.place;
     bool ends_before_cover = places.end < cover.place;
-    *ret = is_damaged_after_cover || ends_before_cover;
-    if (*ret)
+    *ret_is_suspect = is_damaged_after_cover || ends_before_cover;
+    if (*ret_is_suspect)
         return OK;
 
     /* The last sign of loss is a slot that is *behind*: its log lacks a promised entry. Later entries may then be gone
      * too. This sign does not count if a slot was already behind at the previous start (was_behind), because an old
      * loss says nothing about this power cut. */
-    return cover.was_behind ? OK : find_slot_behind(store, ret, why);
+    return cover.was_behind ? OK : detect_slot_behind(store, ret_is_suspect, why);
 }
 
 enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
@@ -349,7 +349,7 @@ static bool has_lost_all_promises(struct store *store, uint32_t slot)
 
 /* Marks all slots as suspect, durably. The value of the mark says whether all promises may be lost, or only the last
  * ones. */
-static enum err write_suspect(struct store *store, struct why *why)
+static enum err mark_all_slots_suspect(struct store *store, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
     for (uint32_t slot = 0; slot < store->identity.slot_count; slot++) {
@@ -375,28 +375,28 @@ static bool is_after_promise(const struct raftlog_entry *entry, const struct pro
 static enum err raise_promise(struct store *store, uint32_t slot, struct why *why)
 {
     struct promise_row promised;
-    struct raftlog_state state;
-    struct raftlog_entry last;
+    struct raftlog_state log_state;
+    struct raftlog_entry last_entry;
     struct store_value value;
 
     promise_get(store->promise, slot, &promised);
-    raftlog_get_state(store->log, slot, &state);
+    raftlog_get_state(store->log, slot, &log_state);
 
     /* Copy the log's term and vote if the term is newer, or if it is the same and the promise has no vote yet. */
-    bool may_add_vote = state.term == promised.term && promised.vote == 0;
-    if (state.term > promised.term || may_add_vote) {
-        promised.term = state.term;
-        promised.vote = state.vote;
+    bool may_add_vote = log_state.term == promised.term && promised.vote == 0;
+    if (log_state.term > promised.term || may_add_vote) {
+        promised.term = log_state.term;
+        promised.vote = log_state.vote;
     }
 
     /* Copy the index and term of the log's last entry, if it is newer than the promised one. If the log is empty or its
      * last entry is damaged, the promised entry stays. Only a failure of the disk is an error. */
     store_value_init(&value);
-    enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last);
+    enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last_entry);
     store_value_done(&value);
-    if (err == OK && is_after_promise(&last, &promised)) {
-        promised.last_term = last.term;
-        promised.last_index = last.index;
+    if (err == OK && is_after_promise(&last_entry, &promised)) {
+        promised.last_term = last_entry.term;
+        promised.last_index = last_entry.index;
     }
 
     promise_set(store->promise, slot, &promised);
@@ -405,7 +405,7 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
 
 /* At a start, brings the promise file up to date with the whole Raft log, and then writes a cover that says so. The
  * Raft log must already be synced. */
-static enum err cover_log(struct store *store, const struct store_options *options, struct why *why)
+static enum err catch_up_promise_file(struct store *store, const struct store_options *options, struct why *why)
 {
     struct raftlog_places places;
     enum err err = OK;
@@ -423,9 +423,9 @@ static enum err cover_log(struct store *store, const struct store_options *optio
     struct promise_cover cover = {.boot_id = options->boot_id, .place = places.synced};
 
     /* With accept_short_log, the store opens even if a slot's Raft log has lost entries that were promised. was_behind
-     * records such a loss, so that the next start does not take it for a new one (find_suspect). */
+     * records such a loss, so that the next start does not take it for a new one (detect_hidden_loss). */
     if (options->accept_short_log)
-        err = find_slot_behind(store, &cover.was_behind, why);
+        err = detect_slot_behind(store, &cover.was_behind, why);
     if (err == OK)
         err = promise_write_cover(store->promise, cover, why);
 
@@ -438,16 +438,16 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
     struct raftlog_places places;
     struct promise_cover cover = promise_get_cover(store->promise);
     raftlog_get_places(store->log, &places);
-    uint64_t place = is_last ? COVER_WHOLE_LOG : places.synced;
+    uint64_t new_place = is_last ? COVER_WHOLE_LOG : places.synced;
 
     enum err err = promise_sync(store->promise, why);
-    if (err != OK || place == cover.place)
+    if (err != OK || new_place == cover.place)
         return err;
 
     /* The promises up to `place` are durable now, so the cover may say so. The cover normally needs no sync of its
      * own: if a power cut loses it, the previous cover remains, which claims less and is still true. The last cover is
      * synced, because it tells the next start that this run has stopped cleanly. */
-    cover.place = place;
+    cover.place = new_place;
     err = promise_write_cover(store->promise, cover, why);
     return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
 }
@@ -483,29 +483,29 @@ static enum err check_and_cut_wal(struct store *store, const struct store_option
                                   struct why *why)
 {
     struct engine *engine = store->engine;
-    struct store_options read_only = *options;
-    read_only.read_only = true;
-    bool has_promise = engine->ops->has_promise(engine);
+    struct store_options read_only_options = *options;
+    read_only_options.read_only = true;
+    bool has_promise_file = engine->ops->has_promise(engine);
 
     /* Without a promise file, a failure of this open is not reported (see below), so it must not set `why`. */
-    enum err err = engine->ops->open(engine, &read_only, /* create */ false, has_promise ? why : NULL);
+    enum err err = engine->ops->open(engine, &read_only_options, /* create */ false, has_promise_file ? why : NULL);
 
     /* The open sets has_gap if it finds a gap, even if it then fails. The batches after a gap may be dropped only if
      * none of them was synced, and only the promise file can tell. */
-    if (!has_promise && rocks_of(engine)->has_gap)
+    if (!has_promise_file && rocks_of(engine)->has_gap)
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL_TEXT "it has a gap, and the promise file is missing; " STORE_RESYNC_TEXT);
 
     /* The promise file is created after the database. So if the open fails and that file is missing, a crash may just
      * have interrupted the creation. Return OK then, and leave the decision to the open for writing that follows. */
     if (err != OK)
-        return has_promise ? err : OK;
+        return has_promise_file ? err : OK;
 
     /* promise_open uses the identity to check that the file belongs to this database. The identity can be unreadable
      * here, if it was in a lost part of the write-ahead log. Pass NULL then, so that check_batches can report that
      * loss. */
     const struct store_identity *identity = read_identity(store, /* why */ NULL) == OK ? &store->identity : NULL;
-    if (has_promise)
+    if (has_promise_file)
         err = promise_open(engine, identity, &store->promise, why);
 
     uint64_t last_batch;
@@ -624,7 +624,7 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
 }
 
 /* Sets store->identity from the options and creates the promise file, for a database that is new or was not
- * completely created. write_boot stores the identity later. */
+ * completely created. write_start_counter stores the identity later. */
 static enum err create_identity(struct store *store, const struct store_options *options, struct why *why)
 {
     /* A caller that may not create a database has found one without an identity. An earlier start has left it so. */
@@ -644,7 +644,7 @@ static enum err create_identity(struct store *store, const struct store_options 
     if (err != OK)
         return err;
 
-    /* The promise file comes before the identity, which write_boot stores. So a database with an identity but
+    /* The promise file comes before the identity, which write_start_counter stores. So a database with an identity but
      * without this file has lost it. */
     FAILPOINT("store.empty");
     err = promise_create(store->engine, &store->identity, why);
@@ -654,7 +654,7 @@ static enum err create_identity(struct store *store, const struct store_options 
 
 /* Reads and checks the identity, or makes one if the database has none. Also settles options->accept_short_log: whether
  * the store may open although it has lost acknowledged data. */
-static enum err open_identity(struct store *store, struct store_options *options, struct why *why)
+static enum err load_or_create_identity(struct store *store, struct store_options *options, struct why *why)
 {
     struct engine *engine = store->engine;
     enum err err = read_identity(store, why);
@@ -664,7 +664,7 @@ static enum err open_identity(struct store *store, struct store_options *options
     if (err == OK)
         err = check_identity(&store->identity, options, why);
     if (err == OK)
-        err = read_boot(store, why);
+        err = read_start_counter(store, why);
     if (err != OK)
         return err;
 
@@ -684,14 +684,14 @@ static enum err open_identity(struct store *store, struct store_options *options
 /* Opens the database, or creates it if there is none and the options allow that. */
 static enum err open_engine(struct engine *engine, const struct store_options *options, struct why *why)
 {
-    bool is_there = engine->ops->has_database(engine);
-    if (!is_there && engine->ops->has_promise(engine))
+    bool has_database = engine->ops->has_database(engine);
+    if (!has_database && engine->ops->has_promise(engine))
         return why_set(why, ERR_LOG_TOO_SHORT,
                        "the disk has lost data: there is a promise file, but no database; " STORE_RESYNC_TEXT);
-    if (!is_there && (!options->create || options->read_only))
+    if (!has_database && (!options->create || options->read_only))
         return why_set(why, ERR_NOT_FOUND, "there is no database in '%s'", engine->name);
 
-    return engine->ops->open(engine, options, /* create */ !is_there, why);
+    return engine->ops->open(engine, options, /* create */ !has_database, why);
 }
 
 /* Does the writes of a start, after all checks have passed: marks suspect slots, replaces a missing promise file,
@@ -702,7 +702,7 @@ static enum err record_start(struct store *store, const struct store_options *op
 
     /* A marked slot is repaired from another node. So mark slots only if there are other nodes (accept_short_log). */
     if (options->accept_short_log && store->is_suspect)
-        err = write_suspect(store, why);
+        err = mark_all_slots_suspect(store, why);
 
     /* Replace a missing promise file only after the slots are marked. In the other order, a crash in between would
      * leave a new promise file and no marks, and the next start would not notice the loss. */
@@ -720,21 +720,21 @@ static enum err record_start(struct store *store, const struct store_options *op
         return err;
 
     FAILPOINT("store.boot");
-    err = write_boot(store, options->start_nonce, why);
+    err = write_start_counter(store, options->start_nonce, why);
     FAILPOINT("store.booted");
-    return err == OK ? cover_log(store, options, why) : err;
+    return err == OK ? catch_up_promise_file(store, options, why) : err;
 }
 
 /* Opens the parts of the store in order: the database, the promise file and the Raft log. Checks that they have lost
  * nothing, and then records the start. Stops at the first error; the caller then closes the store. */
 static enum err open_all(struct store *store, const struct store_options *given, struct why *why)
 {
-    struct store_options copy = *given, *options = &copy; /* open_identity may change accept_short_log */
+    struct store_options copy = *given, *options = &copy; /* load_or_create_identity may change accept_short_log */
     enum err err = check_options(options, why);
     if (err == OK)
         err = open_engine(store->engine, options, why);
     if (err == OK)
-        err = open_identity(store, options, why);
+        err = load_or_create_identity(store, options, why);
 
     if (err == OK && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
@@ -761,7 +761,7 @@ static enum err open_all(struct store *store, const struct store_options *given,
 
     /* Look for losses that the promise file cannot show. A store that was created just now has none. */
     if (err == OK && !store->identity.created)
-        err = find_suspect(store, options->boot_id, &store->is_suspect, why);
+        err = detect_hidden_loss(store, options->boot_id, &store->is_suspect, why);
 
     if (err != OK || options->read_only)
         return err;
@@ -809,7 +809,7 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     /* New rows collect in memory (in memtables) until a flush writes them to a data file. RocksDB would flush by
      * itself at 1/4 of memtable_bytes, but without checking that the file fits on the disk. So store_is_flush_due asks
      * the node to flush a little earlier, at 3/16. */
-    store->flush_bytes = options->memtable_bytes / 16 * 3;
+    store->flush_threshold_bytes = options->memtable_bytes / 16 * 3;
 
     /* RocksDB normally flushes the rows of the last run when it opens, which empties its write-ahead log. On a nearly
      * full disk they stay in that log. So count its size towards the next flush. */
@@ -952,7 +952,7 @@ bool store_has_space(struct store *store, uint64_t bytes)
 
 bool store_is_flush_due(const struct store *store)
 {
-    return atomic_load(&store->unflushed_bytes) >= store->flush_bytes;
+    return atomic_load(&store->unflushed_bytes) >= store->flush_threshold_bytes;
 }
 
 bool store_has_damage(struct store *store)
@@ -971,9 +971,9 @@ enum err store_poll(struct store *store, struct why *why)
 
     /* A flush or compaction has failed, but the statistics do not say why. RocksDB then refuses writes with the text of
      * the original error, so try an empty write to get that text. */
-    struct engine_batch *nothing = engine->ops->batch_new(engine);
-    enum err err = engine->ops->write(engine, nothing, /* sync */ false, why);
-    engine->ops->batch_free(nothing);
+    struct engine_batch *empty_batch = engine->ops->batch_new(engine);
+    enum err err = engine->ops->write(engine, empty_batch, /* sync */ false, why);
+    engine->ops->batch_free(empty_batch);
     if (err != OK)
         return err;
 
