@@ -46,7 +46,7 @@ static struct {
     struct loaded_module modules[MODULES_MAX];
     size_t modules_count;
     const char *const *(*exception_type)(void); /* of the C++ library; returns a std::type_info, or NULL */
-    void *main_stack;                           /* the main thread keeps it until the process ends */
+    void *main_signal_stack;                    /* the main thread keeps it until the process ends */
 } process;
 
 /* Why this thread aborts, if that is known. */
@@ -77,8 +77,8 @@ static void read_build_id(const char *notes, const ElfW(Phdr) * segment, struct 
         size_t name_at = at + sizeof(note);
         size_t value_at = round_up(name_at + note.n_namesz, alignment);
 
-        bool is_id = note.n_type == NT_GNU_BUILD_ID && strcmp(notes + name_at, "GNU") == 0;
-        for (size_t i = 0; is_id && i < MIN(note.n_descsz, BUILD_ID_MAX_BYTES); i++)
+        bool is_build_id = note.n_type == NT_GNU_BUILD_ID && strcmp(notes + name_at, "GNU") == 0;
+        for (size_t i = 0; is_build_id && i < MIN(note.n_descsz, BUILD_ID_MAX_BYTES); i++)
             (void)snprintf(module->build_id + 2 * i, 3, "%02x", (unsigned char)notes[value_at + i]);
 
         at = round_up(value_at + note.n_descsz, alignment);
@@ -206,7 +206,7 @@ static void write_frame_line(unsigned number, uintptr_t address)
 /* ---- the stack --------------------------------------------------------------------------------- */
 
 struct stack_walk {
-    bool has_left_handler;
+    bool is_past_handler_frames;
     unsigned frames; /* written so far */
 };
 
@@ -217,11 +217,11 @@ static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *ar
     struct stack_walk *walk = arg;
     int is_interrupted = 0;
     uintptr_t address = _Unwind_GetIPInfo(context, &is_interrupted);
-    walk->has_left_handler |= is_interrupted != 0;
+    walk->is_past_handler_frames |= is_interrupted != 0;
 
     /* In all frames but the interrupted one, the address is that after a call, and can belong to the next line of the
      * source. The byte before it is part of the call. */
-    if (walk->has_left_handler && address != 0)
+    if (walk->is_past_handler_frames && address != 0)
         write_frame_line(walk->frames++, is_interrupted ? address : address - 1);
     return walk->frames < FRAMES_MAX ? _URC_NO_REASON : _URC_END_OF_STACK;
 }
@@ -398,8 +398,8 @@ bool crash_install(const char *program, const char *version)
     process.program = program;
     process.version = version;
     (void)dl_iterate_phdr(add_module, NULL);
-    handle_cpp_exceptions();                   /* from libraries such as RocksDB */
-    process.main_stack = crash_enter_thread(); /* a separate stack, so that the handler can report an overflow */
+    handle_cpp_exceptions();                          /* from libraries such as RocksDB */
+    process.main_signal_stack = crash_enter_thread(); /* a separate stack, so that the handler can report an overflow */
 
     /* The unwinder initializes itself at its first use, which is not safe in a signal handler. So use it once now.
      * This walk of the stack writes nothing, because no signal has interrupted the thread. */

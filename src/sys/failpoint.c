@@ -22,13 +22,13 @@
 enum { ACTIONS_MAX = 16, EXIT_BAD_CONFIG = 78, DEFAULT_SLEEP_MS = 5000 };
 enum failpoint_action { FAIL_ABORT, FAIL_SLEEP, FAIL_ERROR };
 
-struct selected {
+struct selected_action {
     char name[48];
     enum failpoint_action action;
     unsigned nth, sleep_ms;
 };
 
-static struct selected selected[ACTIONS_MAX];
+static struct selected_action selected[ACTIONS_MAX];
 static size_t selected_count;
 
 /* The linker defines these bounds of the section. */
@@ -68,7 +68,7 @@ static bool parse_positive_number(const char *text, unsigned *ret)
 }
 
 /* Parses the action `word` into item. text is the whole item of LETHE_FAIL, for error messages. */
-static void parse_action(const char *text, const char *word, struct selected *item)
+static void parse_action(const char *text, const char *word, struct selected_action *item)
 {
     item->sleep_ms = DEFAULT_SLEEP_MS;
     if (strcmp(word, "abort") == 0) {
@@ -96,7 +96,7 @@ static void select_item(const char *text)
         exit_with_bad_item(text, "too many or too long");
     memcpy(copy, text, strlen(text) + 1);
 
-    struct selected *item = &selected[selected_count];
+    struct selected_action *item = &selected[selected_count];
     const char *name = strsep(&rest, ":"), *action = strsep(&rest, ":");
     item->nth = 1;
     if (action == NULL || (rest != NULL && !parse_positive_number(rest, &item->nth)))
@@ -132,7 +132,7 @@ void failpoint_start(void)
 }
 
 /* Tells the test, with a line on stderr, that a failpoint is about to act. */
-static void failpoint_report(const struct selected *item, const char *action)
+static void failpoint_report(const struct selected_action *item, const char *action)
 {
     char line[128];
     int len = snprintf(line, sizeof(line), "failpoint name=%s action=%s\n", item->name, action);
@@ -142,7 +142,7 @@ static void failpoint_report(const struct selected *item, const char *action)
 
 /* Carries out the action of a failpoint that has been reached pass_count times, which is at least item->nth. Returns
  * whether the caller must fail. */
-static bool failpoint_act(const struct selected *item, unsigned pass_count)
+static bool failpoint_act(const struct selected_action *item, unsigned pass_count)
 {
     /* An error lasts from the n-th time on. The other actions happen only once. */
     if (item->action == FAIL_ERROR) {

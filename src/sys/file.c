@@ -59,8 +59,8 @@ enum err file_open(const char *path, int flags, mode_t mode, int *ret_fd, struct
         return fail(why, errno, "open", path);
 
     /* A read from a FIFO or a device could block or never end, so only regular files are opened for reading. */
-    bool is_read = (flags & O_ACCMODE) != O_WRONLY && (flags & O_DIRECTORY) == 0;
-    if (is_read && (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))) {
+    bool opens_file_for_reading = (flags & O_ACCMODE) != O_WRONLY && (flags & O_DIRECTORY) == 0;
+    if (opens_file_for_reading && (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))) {
         close(fd);
         return refuse_special_file(why, path);
     }
@@ -211,7 +211,7 @@ static enum err copy_permissions(const struct file_output *output, const struct 
 }
 
 /* Opens the temporary file for the new content, and sets output->fd, which is -1 before. It prefers an unnamed file
- * (O_TMPFILE), which disappears if the process is killed. That needs /proc, through which give_final_name links the
+ * (O_TMPFILE), which disappears if the process is killed. That needs /proc, through which sync_and_rename links the
  * file later. Either kind of file has the name output->temporary just before the final rename. */
 static enum err open_temporary(struct file_output *output, mode_t mode, struct why *why)
 {
@@ -302,7 +302,7 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
 }
 
 /* Syncs the finished temporary file, and renames it to output->path. */
-static enum err give_final_name(struct file_output *output, struct why *why)
+static enum err sync_and_rename(struct file_output *output, struct why *why)
 {
     /* The temporary file normally has no name (O_TMPFILE). It can then be reached only through /proc. */
     char proc_path[32];
@@ -329,7 +329,7 @@ static enum err put_in_place(struct file_output *output, struct why *why)
     char *parent = parent_of(output->path);
     enum err err = file_open(parent, O_RDONLY | O_DIRECTORY, /* mode */ 0, &parent_fd, why);
     if (err == OK)
-        err = give_final_name(output, why);
+        err = sync_and_rename(output, why);
     if (err == OK)
         err = sync_open_dir(parent_fd, parent, why);
 

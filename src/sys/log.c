@@ -25,7 +25,7 @@
 #include "sys/clock.h"
 #include "sys/thread.h"
 
-enum { MODULES_MAX = 32, MODULE_SIZE = 24, FIELDS_MAX = LOG_LINE_MAX / 2, SUPPRESSED_MAX = 40 };
+enum { MODULES_MAX = 32, MODULE_SIZE = 24, FIELDS_SIZE = LOG_LINE_MAX / 2, SUPPRESSED_FIELD_SIZE = 40 };
 enum { LEVEL_INHERIT = -1 }; /* as the level of a module: the general level applies */
 
 static const char *const level_names[] = {"error", "warn", "info", "debug"};
@@ -133,7 +133,7 @@ bool log_is_on(enum log_level level, const char *module)
 
 static _Atomic(struct log_gate *) gates; /* the log_every call sites that have suppressed lines, newest first */
 
-void log_gate_list(struct log_gate *gate, enum log_level level, const char *module, const char *sentence)
+void log_gate_register(struct log_gate *gate, enum log_level level, const char *module, const char *sentence)
 {
     /* Only the first caller adds the gate. The plain load saves later callers the more expensive exchange. */
     if (atomic_load_explicit(&gate->is_listed, memory_order_relaxed) || atomic_exchange(&gate->is_listed, true))
@@ -233,11 +233,11 @@ static size_t escape_code_point(uint32_t code, char ret_text[8])
 static size_t escape_byte(unsigned char byte, bool is_utf8, char ret_text[8])
 {
     /* The characters that have a short escape, and at the same positions the letters of those escapes. */
-    const char *short_from = "\"\\\n\r\t", *short_to = "\"\\nrt";
-    const char *found = byte == '\0' ? NULL : strchr(short_from, byte);
+    const char *special_chars = "\"\\\n\r\t", *escape_letters = "\"\\nrt";
+    const char *found = byte == '\0' ? NULL : strchr(special_chars, byte);
     if (found != NULL) {
         ret_text[0] = '\\';
-        ret_text[1] = short_to[found - short_from];
+        ret_text[1] = escape_letters[found - special_chars];
         return 2;
     }
 
@@ -256,23 +256,23 @@ static bool line_put_escaped(struct log_line *line, const char *text, size_t len
         /* Take the next character, which has source_len bytes, and put its JSON form into `piece`. If the text is not
          * valid UTF-8, each byte counts as a character. For an unsafe character, utf8_next sets `unsafe` to its code
          * point. */
-        char piece[8];
-        uint32_t unsafe = UTF8_SAFE;
-        size_t source_len = is_utf8 ? utf8_next(bytes_of(text + i, len - i), &unsafe) : 1;
-        size_t piece_len = source_len;
+        char encoded[8];
+        uint32_t unsafe_code = UTF8_SAFE;
+        size_t source_len = is_utf8 ? utf8_next(bytes_of(text + i, len - i), &unsafe_code) : 1;
+        size_t encoded_len = source_len;
         if (source_len == 1)
-            piece_len = escape_byte((unsigned char)text[i], is_utf8, piece);
-        else if (unsafe != UTF8_SAFE)
-            piece_len = escape_code_point(unsafe, piece);
+            encoded_len = escape_byte((unsigned char)text[i], is_utf8, encoded);
+        else if (unsafe_code != UTF8_SAFE)
+            encoded_len = escape_code_point(unsafe_code, encoded);
         else
-            memcpy(piece, text + i, source_len);
+            memcpy(encoded, text + i, source_len);
 
         /* Always keep room for the "...". */
-        if ((size_t)(line->end - line->at) < piece_len + ellipsis_len) {
+        if ((size_t)(line->end - line->at) < encoded_len + ellipsis_len) {
             line_put_string(line, "...");
             return false;
         }
-        line_put(line, piece, piece_len);
+        line_put(line, encoded, encoded_len);
         i += source_len;
     }
     return true;
@@ -283,9 +283,9 @@ static bool line_put_escaped(struct log_line *line, const char *text, size_t len
 static bool needs_quotes(struct bytes text)
 {
     for (size_t i = 0, len; i < text.len; i += len) {
-        uint32_t unsafe;
-        len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe);
-        if (unsafe != UTF8_SAFE || strchr(" \"\\=", text.data[i]) != NULL)
+        uint32_t unsafe_code;
+        len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe_code);
+        if (unsafe_code != UTF8_SAFE || strchr(" \"\\=", text.data[i]) != NULL)
             return true;
     }
     return text.len == 0;
@@ -461,9 +461,9 @@ static void line_put_plain(struct log_line *line, const struct event *event)
 static void replace_unsafe(char *text)
 {
     for (size_t i = 0, end = strlen(text), len; i < end; i += len) {
-        uint32_t unsafe;
-        len = utf8_next(bytes_of(text + i, end - i), &unsafe);
-        if (unsafe != UTF8_SAFE)
+        uint32_t unsafe_code;
+        len = utf8_next(bytes_of(text + i, end - i), &unsafe_code);
+        if (unsafe_code != UTF8_SAFE)
             memset(text + i, '?', len);
     }
 }
@@ -533,17 +533,17 @@ static void writer_run(void *arg)
     mutex_unlock(&writer.lock);
 }
 
-/* Waits up to LOG_PATIENCE_MS for the writer to write its current line, and sets is_stuck if it does not. The caller
+/* Waits up to LOG_WRITE_TIMEOUT_MS for the writer to write its current line, and sets is_stuck if it does not. The caller
  * holds writer.lock.
  *
  * If the whole process is paused, as by SIGSTOP, a single long wait would expire although stderr is not blocked. So
  * the time is split into several waits, of which a pause uses up only one. */
-static void wait_written(void)
+static void wait_written_or_mark_stuck(void)
 {
     enum { WAITS = 10 };
     uint64_t lines_before = writer.lines_written;
     for (int i = 0; i < WAITS && writer.lines_written == lines_before && !writer.is_stuck; i++)
-        cond_wait_for(&writer.has_written, &writer.lock, LOG_PATIENCE_MS / WAITS);
+        cond_wait_for(&writer.has_written, &writer.lock, LOG_WRITE_TIMEOUT_MS / WAITS);
     writer.is_stuck |= writer.lines_written == lines_before;
 }
 
@@ -554,9 +554,9 @@ static void send_line(const char *text, size_t len)
     mutex_lock(&writer.lock);
 
     /* The writer holds only one line at a time. If it has another thread's line, wait until that is written.
-     * wait_written sets is_stuck if a write takes longer than LOG_PATIENCE_MS. */
+     * wait_written_or_mark_stuck sets is_stuck if a write takes longer than LOG_WRITE_TIMEOUT_MS. */
     while (writer.len > 0 && !writer.is_stuck)
-        wait_written();
+        wait_written_or_mark_stuck();
 
     if (writer.is_stuck) {
         atomic_fetch_add(&dropped_lines, 1);
@@ -572,7 +572,7 @@ static void send_line(const char *text, size_t len)
     memcpy(writer.text, text, len);
     writer.len = len;
     cond_signal(&writer.has_work);
-    wait_written();
+    wait_written_or_mark_stuck();
     mutex_unlock(&writer.lock);
 }
 
@@ -592,13 +592,13 @@ void log_stop_writer(void)
     mutex_lock(&writer.lock);
 
     /* If a line is waiting, stderr may be blocked, and the thread might never end. It is then not joined. */
-    bool can_end = writer.is_running && writer.len == 0;
+    bool is_thread_idle = writer.is_running && writer.len == 0;
     writer.is_running = false;
-    if (can_end)
+    if (is_thread_idle)
         cond_signal(&writer.has_work);
     mutex_unlock(&writer.lock);
 
-    if (can_end)
+    if (is_thread_idle)
         thread_join(&writer.thread);
 }
 
@@ -655,22 +655,22 @@ void log_write(enum log_level level, const char *module, uint64_t suppressed, co
 {
     int saved_errno = errno; /* callers may check errno after logging */
 
-    char fields[FIELDS_MAX + SUPPRESSED_MAX];
+    char fields[FIELDS_SIZE + SUPPRESSED_FIELD_SIZE];
     va_list args;
     va_start(args, format);
-    int len = vsnprintf(fields, FIELDS_MAX, format, args);
+    int len = vsnprintf(fields, FIELDS_SIZE, format, args);
     va_end(args);
     assert(len >= 0);
 
-    if (len >= FIELDS_MAX)
-        end_with_ellipsis(fields, FIELDS_MAX);
+    if (len >= FIELDS_SIZE)
+        end_with_ellipsis(fields, FIELDS_SIZE);
 
     /* The macros put a space before the fields. Remove it if there are none. */
     if (fields[0] == ' ' && fields[1] == '\0')
         fields[0] = '\0';
     replace_unsafe(fields);
     if (suppressed > 0)
-        snprintf(fields + strlen(fields), SUPPRESSED_MAX, " suppressed=%" PRIu64, suppressed);
+        snprintf(fields + strlen(fields), SUPPRESSED_FIELD_SIZE, " suppressed=%" PRIu64, suppressed);
 
     char time[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), time);

@@ -22,7 +22,7 @@
 
 enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARN, LOG_LEVEL_INFO, LOG_LEVEL_DEBUG };
 enum log_format { LOG_FORMAT_TEXT, LOG_FORMAT_JSON };
-enum { LOG_LINE_MAX = 4096, LOG_QUOTE_SIZE = 512, LOG_PATIENCE_MS = 2000 };
+enum { LOG_LINE_MAX = 4096, LOG_QUOTE_SIZE = 512, LOG_WRITE_TIMEOUT_MS = 2000 };
 
 /* The arguments after `sentence` are optional: the fields, as a printf format (a literal) and its values. */
 #define log_error(module, sentence, ...) LOG_AT(LOG_LEVEL_ERROR, module, sentence, __VA_ARGS__)
@@ -42,7 +42,7 @@ enum { LOG_LINE_MAX = 4096, LOG_QUOTE_SIZE = 512, LOG_PATIENCE_MS = 2000 };
         if (log_gate_pass(&log_gate_, (ms), &log_suppressed_))                                                         \
             log_write((level), (module), log_suppressed_, (sentence), " " __VA_ARGS__);                                \
         else                                                                                                           \
-            log_gate_list(&log_gate_, (level), (module), (sentence));                                                  \
+            log_gate_register(&log_gate_, (level), (module), (sentence));                                              \
     } while (0)
 
 /* Quotes and escapes text if necessary, and cuts it to LOG_QUOTE_SIZE. The result is valid until the end of the
@@ -55,7 +55,7 @@ void log_set(enum log_level level, enum log_format format);
 void log_set_module(const char *module, enum log_level level);
 /* Makes the general level apply to all modules again. */
 void log_reset_modules(void);
-/* Starts a thread that writes the lines, so that a blocked stderr delays a caller by at most LOG_PATIENCE_MS. Later
+/* Starts a thread that writes the lines, so that a blocked stderr delays a caller by at most LOG_WRITE_TIMEOUT_MS. Later
  * lines are dropped until the blocked one is written. Call it once, and after signal_open, so that the thread inherits
  * the blocked signals.
  * Errors: ERR_IO if the thread cannot be started. */
@@ -98,8 +98,8 @@ struct log_gate {
 /* Returns whether lines of this level and module are written. */
 bool log_is_on(enum log_level level, const char *module);
 /* Adds a gate that has suppressed a line to the list of log_report_repeats, unless it is there. */
-void log_gate_list(struct log_gate *gate, enum log_level level, const char *module,
-                   const char *sentence); /* all with static storage */
+void log_gate_register(struct log_gate *gate, enum log_level level, const char *module,
+                       const char *sentence); /* all with static storage */
 /* Applies the rate limit of log_every. Returns whether the call site may write a line now. If so, *ret_suppressed is
  * the number of its lines that were left out since the last written one. Lines are at least every_ms apart. While they
  * keep coming, that interval doubles, up to 60 times every_ms. */

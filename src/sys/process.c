@@ -250,11 +250,11 @@ uint64_t process_raise_file_limit(void)
 
 enum err process_forbid_core_files(struct why *why)
 {
-    const char *wanted = getenv("LETHE_CORE_FILES");
-    if (wanted != NULL && strcmp(wanted, "1") == 0)
+    const char *setting = getenv("LETHE_CORE_FILES");
+    if (setting != NULL && strcmp(setting, "1") == 0)
         return OK;
-    if (wanted != NULL && wanted[0] != '\0' && strcmp(wanted, "0") != 0)
-        return why_set(why, ERR_BAD_CONFIG, "LETHE_CORE_FILES is '%.40s', but must be 0 or 1", wanted);
+    if (setting != NULL && setting[0] != '\0' && strcmp(setting, "0") != 0)
+        return why_set(why, ERR_BAD_CONFIG, "LETHE_CORE_FILES is '%.40s', but must be 0 or 1", setting);
 
     /* Both settings are needed. The kernel ignores RLIMIT_CORE if core_pattern names a program, such as
      * systemd-coredump, but it always obeys PR_SET_DUMPABLE. RLIMIT_CORE is for valgrind and qemu, which write core
