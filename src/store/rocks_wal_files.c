@@ -94,7 +94,7 @@ static enum err sync_file(const char *path, struct why *why)
 enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
 {
     /* When RocksDB opens a database, it writes the rows of the write-ahead log to tables. With their indexes and
-     * filters, these can be larger than the log. */
+     * filters, the tables can be larger than the log, so allow twice its size. */
     uint64_t wal_bytes = rocks_wal_bytes(rocks);
     if (rocks_has_space(rocks, 2 * wal_bytes))
         return OK;
@@ -192,7 +192,8 @@ static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint6
         if (batch_number > last_batch)
             break;
 
-        /* Number 0 is not a batch of ours, but a record that RocksDB writes when it opens a database. */
+        /* The number 0 means that the record is not a batch of ours: RocksDB writes one when it opens a database. Such
+         * a record is kept only if a kept batch follows it. */
         if (batch_number != 0)
             *ret_bytes = reader.offset;
     }
@@ -207,8 +208,8 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
     *ret = (struct rocks_wal_cut){0};
     enum err err = list_files(rocks->db_dir, &ret->files, why);
 
-    /* Go from the newest file to the oldest, and stop at the first one that has a batch to keep (last_file_bytes > 0).
-     * The cut falls in that file. If there is none, the cut falls at the start of the oldest file.
+    /* Find the file in which the cut falls: the newest one that has a batch to keep. If there is none, the cut falls at
+     * the start of the oldest file. last_file steps backwards, and last_file_bytes stays 0 until that file is found.
      *
      * A forward search would stop at the first damaged batch, and that can be too early. For example, a crash leaves
      * half of batch 7 at the end of a file. After the restart, new batches 7 to 9 go to the next file. They must be
@@ -262,8 +263,11 @@ enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why)
 
 /* ---- trying a cut ------------------------------------------------------------------------------- */
 
-/* Copies the first `bytes` of a file to a file in memory. That copy has no name, so a crash cannot leave behind
- * messages that no delete would reach. Closes *fd, and replaces it with the descriptor of the copy. */
+/* Copies the first `bytes` of the file *fd to a file in memory. Then closes *fd, and replaces it with the descriptor of
+ * the copy. The caller closes *fd, also after an error.
+ *
+ * The log contains messages, so a copy that survived a crash would keep them after they are deleted. A file from
+ * memfd_create disappears with the process. */
 static enum err replace_with_shortened_copy(int *fd, uint64_t bytes, struct why *why)
 {
     int copy = memfd_create("lethe-wal", MFD_CLOEXEC);
@@ -284,7 +288,8 @@ static enum err replace_with_shortened_copy(int *fd, uint64_t bytes, struct why 
     return err;
 }
 
-/* Makes file i of the log appear in the preview's directory, as a symbolic link with the same name. */
+/* Makes file i of the log appear in the preview's directory, as a symbolic link with the same name. The file stays open
+ * in preview->fds until rocks_wal_preview_done, also after an error. */
 static enum err add_to_preview(struct rocks_wal_preview *preview, const struct rocks_wal_cut *cut, size_t i,
                                struct why *why)
 {
@@ -324,7 +329,8 @@ enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_pre
     ret->dir = alloc_string(dir);
     ret->fds = alloc_array(cut->last_file + 1, sizeof(*ret->fds));
     enum err err = OK;
-    /* Add the files up to last_file. The test of the count matters only for a log without files. */
+    /* The files after last_file would be empty after the cut, so they are left out. A log without any file also has
+     * last_file 0, which is why the count is tested too. */
     for (size_t i = 0; err == OK && i < cut->files.count && i <= cut->last_file; i++)
         err = add_to_preview(ret, cut, i, why);
     return err;

@@ -94,7 +94,7 @@ struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t 
     add_number(&input, row->timestamp_ms);
     add_fields(&input, message_fields(&row->body)); /* includes the salt and the payload */
 
-    /* Only an edited message has the log index of an edit. */
+    /* edit.log_index is the Raft entry that has edited the message; 0: it was never edited. */
     if (row->edit.log_index != 0)
         add_number(&input, row->edit.log_index);
     return hash_of_input(&input, SEED_MESSAGE);
@@ -177,9 +177,9 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     return hash_of_input(&input, SEED_DELETE_RECORD);
 }
 
-/* This hash is SHA-256. The others in this file use XXH3, which is not cryptographic. With XXH3, a short name of a user
- * or channel could be recovered from the id, and a sender could craft a message with the id of another sender's
- * message. */
+/* The id uses SHA-256, unlike the other hashes in this file, which use the non-cryptographic XXH3. With XXH3, a short
+ * name of a user or channel could be recovered from the id. A sender could also craft a message with the same id as
+ * another sender's message, so that one would be taken for a retry of the other. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no)
 {
     struct hash_input input = {0};

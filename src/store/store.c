@@ -49,7 +49,7 @@ void store_options_init(struct store_options *options)
                                       .boot_id = clock_boot_id()};
 }
 
-/* Checks the limits of the options that make up the identity. */
+/* Checks that the cluster id, the node id and the slot count are within their limits. */
 static enum err check_options(const struct store_options *options, struct why *why)
 {
     size_t len = options->cluster_id == NULL ? 0 : strlen(options->cluster_id);
@@ -114,11 +114,12 @@ static enum err read_identity(struct store *store, struct why *why)
     return err;
 }
 
-/* Checks that the identity in the data directory matches the configuration. */
+/* Checks that the cluster and the slot count in the data directory match the configuration. The node id is not
+ * compared, because options->node_id applies only to a new directory. */
 static enum err check_identity(const struct store_identity *found, const struct store_options *options, struct why *why)
 {
     if (options->read_only && options->cluster_id == NULL)
-        return OK;
+        return OK; /* the caller wants to read the store of any cluster */
 
     if (strcmp(found->cluster_id, options->cluster_id) != 0)
         return why_set(why, ERR_WRONG_IDENTITY,
@@ -170,8 +171,8 @@ static void add_start_to_identity(struct store_identity *identity, const uint8_t
     identity->boot++;
 }
 
-/* Increments the start counter, and writes it with the nonce of this start. The first time, also writes the
- * identity. */
+/* Increments the start counter, and writes it with the nonce of this start. If this start has created the database, the
+ * identity goes into the same write. Each row is encoded into batch->value, from where store_batch_put takes it. */
 static enum err write_start_counter(struct store *store, const uint8_t nonce[STORE_NONCE_BYTES], struct why *why)
 {
     struct store_key key;
@@ -259,7 +260,7 @@ static enum err check_promises(struct store *store, struct why *why)
     return err;
 }
 
-/* Sets *ret to whether the Raft log of any slot is behind its promise, or damaged. Fails only if the disk cannot be
+/* Finds out whether the Raft log of any slot is behind its promise, or damaged. Fails only if the disk cannot be
  * read. */
 static enum err detect_slot_behind(struct store *store, bool *ret_is_any_behind, struct why *why)
 {
@@ -269,9 +270,10 @@ static enum err detect_slot_behind(struct store *store, bool *ret_is_any_behind,
     return err == ERR_DISK_FAILED ? why_set(why, err, "%s", check_why.text) : OK;
 }
 
-/* Decides at a start whether the Raft log may have lost more acknowledged data than the promise file shows. If so, sets
- * *ret to true, and all slots are suspect. That is the case if the promise file or the Raft log is missing. It is also
- * the case if a power cut may have taken the newest promises, and the Raft log shows a sign of loss.
+/* Decides at a start whether the Raft log may have lost acknowledged data without the promise file showing it. Such a
+ * loss could be in any slot, so *ret_is_suspect applies to all slots. It is true in two cases:
+ * - The promise file or the Raft log is missing, so that the two cannot be compared.
+ * - A power cut may have lost the newest promises, and there is also a sign that the Raft log has lost data.
  *
  * boot_id identifies the current boot of the machine; 0: unknown. */
 static enum err detect_hidden_loss(struct store *store, uint64_t boot_id, bool *ret_is_suspect, struct why *why)
@@ -289,8 +291,8 @@ static enum err detect_hidden_loss(struct store *store, uint64_t boot_id, bool *
         return OK;
 
     /* There may have been a power cut. The promises are then complete only up to cover.place, a position in the Raft
-     * log. Nothing tells what was acknowledged after that position, so the log must be neither damaged nor cut off
-     * there. */
+     * log. The log itself is the only record of what was acknowledged after that position. So look for signs that this
+     * part of the log is damaged or gone. */
     struct raftlog_places places = {0};
     raftlog_get_places(store->log, &places);
     bool is_damaged_after_cover = places.damaged_to > cover.place;
@@ -299,9 +301,9 @@ static enum err detect_hidden_loss(struct store *store, uint64_t boot_id, bool *
     if (*ret_is_suspect)
         return OK;
 
-    /* The last sign of loss is a slot that is *behind*: its log lacks a promised entry. Later entries may then be gone
-     * too. This sign does not count if a slot was already behind at the previous start (was_behind), because an old
-     * loss says nothing about this power cut. */
+    /* The last sign is a slot that is behind its promise. If the log has lost a promised entry, it may also have lost
+     * later entries, whose promises were not yet synced. This sign is ignored if a slot was already behind at the
+     * previous start (was_behind), because an old loss says nothing about this power cut. */
     return cover.was_behind ? OK : detect_slot_behind(store, ret_is_suspect, why);
 }
 
@@ -429,7 +431,8 @@ static enum err catch_up_promise_file(struct store *store, const struct store_op
     if (err == OK)
         err = promise_write_cover(store->promise, cover, why);
 
-    /* Sync the same file again, for the cover. promise_sync would skip that, because no promise has changed. */
+    /* Sync the promise file again, to make the cover durable. Call the engine directly, because promise_sync does
+     * nothing if no promise was written since the last sync. */
     return err == OK ? store->engine->ops->sync_promise(store->engine, why) : err;
 }
 
@@ -438,15 +441,18 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
     struct raftlog_places places;
     struct promise_cover cover = promise_get_cover(store->promise);
     raftlog_get_places(store->log, &places);
+
+    /* The caller has written the promises for all that the Raft log has synced, so the cover can advance to there.
+     * Before a clean stop, it gets the special value COVER_WHOLE_LOG instead. */
     uint64_t new_place = is_last ? COVER_WHOLE_LOG : places.synced;
 
     enum err err = promise_sync(store->promise, why);
     if (err != OK || new_place == cover.place)
         return err;
 
-    /* The promises up to `place` are durable now, so the cover may say so. The cover normally needs no sync of its
-     * own: if a power cut loses it, the previous cover remains, which claims less and is still true. The last cover is
-     * synced, because it tells the next start that this run has stopped cleanly. */
+    /* The promises up to new_place are durable now, so the cover may say so. The cover normally needs no sync of its
+     * own: if a power cut loses it, the previous cover remains, which claims less and is still true. Only with is_last
+     * is the file synced again, because that cover tells the next start that this run has stopped cleanly. */
     cover.place = new_place;
     err = promise_write_cover(store->promise, cover, why);
     return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
@@ -455,7 +461,9 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
 /* ---- the write-ahead log ------------------------------------------------------------------------ */
 /* Checks that the database has all batches up to the last one that was synced, and sets *ret_last to the number of
  * its last batch. Later batches may be missing, as after a power cut: nothing relies on them, and the Raft log still
- * has their entries. `promise` may be NULL. */
+ * has their entries.
+ *
+ * The number of the last synced batch is in the promise file. If `promise` is NULL, the check is skipped. */
 static enum err check_batches(struct engine *engine, struct promise *promise, uint64_t *ret_last, struct why *why)
 {
     enum err err = engine->ops->read_last_batch(engine, ret_last, why);
@@ -472,7 +480,8 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
 }
 
 /* Checks that the write-ahead log has all batches that were synced, and then cuts off what follows a gap. The promise
- * file has the number of the last synced batch. The check opens the database read-only.
+ * file has the number of the last synced batch. This function opens the database (read-only) and store->promise;
+ * the caller closes both.
  *
  * A power cut can leave a gap, because the disk stores unsynced pages in any order. Say the log has the batches 1-7 and
  * 9. If only 1-7 were synced, the check passes, and rocks_accept_wal cuts the log after 7. If 8 was synced too, the
@@ -514,14 +523,18 @@ static enum err check_and_cut_wal(struct store *store, const struct store_option
     return err == OK ? rocks_accept_wal(engine, last_batch, ret_is_intact, why) : err;
 }
 
-/* Runs check_and_cut_wal, if there is a database. That must happen before the database is opened for writing: such an
- * open moves the rows of the write-ahead log to data files, and deletes the log. It would then be too late to put a
- * missing file back, or to cut the log at a gap. Clears *ret_is_intact, which the caller presets, if the log was
- * damaged or missing but has lost no synced batch. */
+/* Checks that the write-ahead log has lost no synced batch, and cuts it off at a gap that a power cut has left among
+ * the unsynced batches. Does nothing if there is no database yet.
+ *
+ * Call it before the database is opened for writing. Such an open moves the rows of the log to data files and deletes
+ * the log, so it would be too late to cut the log, or for an operator to put a missing log file back.
+ *
+ * *ret_is_intact must be true on entry. It becomes false if the check passes although the log was damaged or
+ * missing. */
 static enum err prepare_wal(const struct store_options *options, bool *ret_is_intact, struct why *why)
 {
-    /* The files must not change during the check, so take the lock. Other errors are ignored, because a copy of a
-     * data directory may have no lock file. */
+    /* Take the lock, so that no other process changes the files during the check. Fail only if another process holds
+     * it. After any other error, continue without the lock: a copy of a data directory may have no lock file. */
     int lock_fd = -1;
     if (store_lock(options->dir, &lock_fd, why) == ERR_LOCKED)
         return ERR_LOCKED;
@@ -562,6 +575,7 @@ enum err store_lock(const char *dir, int *ret_fd, struct why *why)
     if (err != OK)
         return err;
 
+    /* RocksDB takes the same kind of lock: a write lock on the whole file (length 0), without waiting. */
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     if (fcntl(fd, F_SETLK, &lock) != 0) {
         (void)close(fd);
@@ -627,7 +641,8 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
  * completely created. write_start_counter stores the identity later. */
 static enum err create_identity(struct store *store, const struct store_options *options, struct why *why)
 {
-    /* A caller that may not create a database has found one without an identity. An earlier start has left it so. */
+    /* If the caller may not create a database, this one is not new: an earlier start was interrupted before it wrote
+     * the identity. Such a caller may not complete the creation either. */
     if (!options->create || options->read_only)
         return why_set(why, ERR_NOT_FOUND, "creating the database was interrupted");
     if (has_row_in_default_family(store))
@@ -652,8 +667,10 @@ static enum err create_identity(struct store *store, const struct store_options 
     return err;
 }
 
-/* Reads and checks the identity, or makes one if the database has none. Also settles options->accept_short_log: whether
- * the store may open although it has lost acknowledged data. */
+/* Fills store->identity. If the database has no identity, makes a new one. Otherwise reads and checks the stored one,
+ * and then does two more things:
+ * - It updates options->accept_short_log, which says whether the store may open after losing acknowledged data.
+ * - It fails if the promise file is missing, unless accept_short_log allows that. */
 static enum err load_or_create_identity(struct store *store, struct store_options *options, struct why *why)
 {
     struct engine *engine = store->engine;
@@ -668,8 +685,8 @@ static enum err load_or_create_identity(struct store *store, struct store_option
     if (err != OK)
         return err;
 
-    /* Lost data is acceptable only if other nodes have it too. So the stored list of members, which has_peers reads,
-     * overrides the caller's setting. Without such a list, the setting stays. */
+    /* Lost data is acceptable only if other nodes have it too. The callback has_peers looks for other nodes in the list
+     * of cluster members that the database stores. If there is no such list, it returns its second argument. */
     if (options->has_peers != NULL)
         options->accept_short_log = options->has_peers(store, /* otherwise */ options->accept_short_log);
 
@@ -685,6 +702,8 @@ static enum err load_or_create_identity(struct store *store, struct store_option
 static enum err open_engine(struct engine *engine, const struct store_options *options, struct why *why)
 {
     bool has_database = engine->ops->has_database(engine);
+
+    /* The promise file is created after the database, so it can exist alone only if the database was lost. */
     if (!has_database && engine->ops->has_promise(engine))
         return why_set(why, ERR_LOG_TOO_SHORT,
                        "the disk has lost data: there is a promise file, but no database; " STORE_RESYNC_TEXT);
@@ -700,7 +719,8 @@ static enum err record_start(struct store *store, const struct store_options *op
 {
     enum err err = OK;
 
-    /* A marked slot is repaired from another node. So mark slots only if there are other nodes (accept_short_log). */
+    /* The mark makes a slot wait for a copy from another node. So it is set only with accept_short_log, which means
+     * that other nodes have the data too. */
     if (options->accept_short_log && store->is_suspect)
         err = mark_all_slots_suspect(store, why);
 
@@ -736,6 +756,7 @@ static enum err open_all(struct store *store, const struct store_options *given,
     if (err == OK)
         err = load_or_create_identity(store, options, why);
 
+    /* If the promise file is missing here, load_or_create_identity has accepted that, and store->promise stays NULL. */
     if (err == OK && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
         /* ERR_LOG_TOO_SHORT here means that the promise file is damaged. A caller that only reads, and that accepts
@@ -783,6 +804,8 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
                        "move the directory aside and run it again",
                        options->dir);
 
+    /* Check the write-ahead log first, because an open for writing consumes and deletes it. A read-only open leaves it
+     * unchanged. */
     bool is_wal_intact = true;
     enum err err = options->read_only ? OK : prepare_wal(options, &is_wal_intact, why);
     if (err == OK)
@@ -935,11 +958,13 @@ void store_stop_compacting(struct store *store)
 
 enum err store_flush(struct store *store, struct why *why)
 {
-    /* Restart the two counts that make the next flush due. */
+    /* A flush is triggered by the bytes, or by the removals of key ranges (tombstones), that were written since the
+     * last flush. Reset both counts first, so that writes during this flush count towards the next one. */
     atomic_store(&store->unflushed_bytes, 0);
     atomic_store(&store->tombstones, 0);
 
-    /* During a flush, the engine shrinks its cache by the memory that the index of the Raft log uses. */
+    /* The index of the Raft log shares a memory budget with the cache of the engine. The engine resizes that cache at
+     * each flush, so tell it the current size of the index. */
     if (store->log != NULL)
         atomic_store(&store->engine->index_bytes, raftlog_index_bytes(store->log));
     return store->engine->ops->flush(store->engine, /* wait */ true, why);

@@ -16,6 +16,7 @@ void store_put_ttl(struct store_batch *batch, uint32_t slot, struct channel chan
 
     struct store_key key;
     uint32_t ttl_s = message->body.expire_s;
+    /* The value is the ttl as a little-endian 32-bit number. */
     const uint8_t value[] = {(uint8_t)ttl_s, (uint8_t)(ttl_s >> 8), (uint8_t)(ttl_s >> 16), (uint8_t)(ttl_s >> 24)};
 
     key_ttl(&key, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);

@@ -33,7 +33,7 @@ MUST_USE enum err store_next_ttl_channel(struct store *store, const struct store
 
 typedef bool store_ttl_visitor(void *arg, const struct row_ttl *row); /* returns whether to continue */
 /* Calls `visit` for the channel's rows that expire at from_ms or later, earliest first. If channel is NULL, it
- * visits all rows of the slot.
+ * visits all rows of the slot, channel by channel, and ignores from_ms.
  * Errors: as store_iter_done. A damaged row is skipped, and its error is returned at the end */
 MUST_USE enum err store_visit_ttls(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    const struct channel *channel, uint64_t from_ms, store_ttl_visitor *visit,
