@@ -210,8 +210,9 @@ struct stack_walk {
     unsigned frames; /* written so far */
 };
 
-/* Writes one frame; _Unwind_Backtrace calls it for each. The frames of the signal handler come first, and are left
- * out. They end at the frame that the signal has interrupted. */
+/* Writes the line for one frame of the stack. _Unwind_Backtrace calls it for each frame, innermost first. The first
+ * frames are those of the signal handler, and are skipped. The report begins with the frame that the signal has
+ * interrupted, for which _Unwind_GetIPInfo sets is_interrupted. */
 static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *arg)
 {
     struct stack_walk *walk = arg;
@@ -219,20 +220,23 @@ static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *ar
     uintptr_t address = _Unwind_GetIPInfo(context, &is_interrupted);
     walk->is_past_handler_frames |= is_interrupted != 0;
 
-    /* In all frames but the interrupted one, the address is that after a call, and can belong to the next line of the
-     * source. The byte before it is part of the call. */
+    /* In the interrupted frame, the address is that of the current instruction. In its callers, it is a return address,
+     * which can belong to the source line after the call. Subtracting 1 moves it back into the call instruction. The
+     * address 0 marks the end of the stack. */
     if (walk->is_past_handler_frames && address != 0)
         write_frame_line(walk->frames++, is_interrupted ? address : address - 1);
-    return walk->frames < FRAMES_MAX ? _URC_NO_REASON : _URC_END_OF_STACK;
+    return walk->frames < FRAMES_MAX ? _URC_NO_REASON /* continue */ : _URC_END_OF_STACK;
 }
 
-/* Lets the unwinder find the stack after a call through a bad function pointer. The thread has then faulted at an
- * address without code, from which the unwinder finds no caller. In that case, sets the registers as if the thread
- * were still in the call instruction, and returns true. The sign of such a fault is that its address (si_addr) equals
- * the instruction pointer. */
+/* Prepares the registers for the unwinder if the crash was a call through a bad function pointer. Returns false, and
+ * changes nothing, for any other crash, or on an unsupported processor.
+ *
+ * After such a call, the instruction pointer is at an address without code, so the address of the fault (si_addr)
+ * equals the instruction pointer. The unwinder can find no caller from there. So this function undoes the call: it sets
+ * the registers as if the thread were still at the call instruction. */
 static bool rewind_bad_call(const siginfo_t *info, mcontext_t *registers)
 {
-    bool is_fault = info->si_signo == SIGSEGV && info->si_code > 0;
+    bool is_fault = info->si_signo == SIGSEGV && info->si_code > 0; /* a signal from kill() has a code <= 0 */
 #if defined(__x86_64__)
     if (!is_fault || (uintptr_t)info->si_addr != (uintptr_t)registers->gregs[REG_RIP])
         return false;

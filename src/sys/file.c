@@ -210,9 +210,10 @@ static enum err copy_permissions(const struct file_output *output, const struct 
     return OK;
 }
 
-/* Opens the temporary file for the new content, and sets output->fd, which is -1 before. It prefers an unnamed file
- * (O_TMPFILE), which disappears if the process is killed. That needs /proc, through which sync_and_rename links the
- * file later. Either kind of file has the name output->temporary just before the final rename. */
+/* Creates the temporary file for the new content, and sets output->fd, which must be -1 on entry.
+ *
+ * If possible, the file is unnamed (O_TMPFILE), so that it disappears if the process is killed. When it is complete,
+ * sync_and_rename gives it the name output->temporary, and needs /proc/self/fd to do so. */
 static enum err open_temporary(struct file_output *output, mode_t mode, struct why *why)
 {
     struct buf name = BUF_INIT;
@@ -410,6 +411,7 @@ enum err file_make_dirs(const char *path, mode_t mode, struct why *why)
     if (err == OK && mkdir(path, mode) != 0 && errno != EEXIST)
         err = fail(why, errno, "create the directory", path);
 
+    /* A new directory survives a power cut only once its parent is synced. */
     if (err == OK)
         err = file_sync_dir(parent, why);
     free(parent);
@@ -439,7 +441,8 @@ static enum err remove_entry(int dir_fd, const char *name, const char *path, str
 {
     if (unlinkat(dir_fd, name, 0) == 0 || errno == ENOENT)
         return OK;
-    /* For a directory Linux returns EISDIR, POSIX EPERM. */
+    /* Continue only if the unlink has failed because the entry is a directory. Linux reports that as EISDIR, and POSIX
+     * as EPERM. */
     if (errno != EISDIR && errno != EPERM)
         return fail(why, errno, "remove", path);
 
@@ -530,9 +533,9 @@ enum err file_sync_data(int fd, struct why *why)
 
 enum err file_extend(int fd, uint64_t bytes, struct why *why)
 {
+    /* Remember the size, to restore it after a failure. posix_fallocate returns its error instead of setting errno. */
     struct stat before;
-    int error_number =
-        fstat(fd, &before) != 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes); /* it refuses a length of 0 */
+    int error_number = fstat(fd, &before) != 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
     if (error_number == 0)
         return OK;
 
@@ -550,7 +553,8 @@ enum err file_reserve(const char *path, uint64_t bytes, struct why *why)
     if (err != OK)
         return err;
 
-    int error_number = bytes == 0 ? 0 : posix_fallocate(fd, 0, (off_t)bytes); /* it refuses a length of 0 */
+    /* posix_fallocate refuses a length of 0. */
+    int error_number = bytes == 0 ? 0 : posix_fallocate(fd, 0, (off_t)bytes);
     if (error_number != 0)
         err = fail(why, error_number, "reserve space in", path);
     else

@@ -65,9 +65,9 @@ MUST_USE enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset
 MUST_USE enum err file_pwrite(int fd, struct bytes bytes, uint64_t offset, struct why *why);
 /* fdatasync(2). Errors: ERR_DISK_FAILED  do not retry: the kernel drops data that it could not write */
 MUST_USE enum err file_sync_data(int fd, struct why *why);
-/* Makes the file at least this long, with all blocks allocated. The new bytes are zeros. */
+/* Makes the file at least this long, with all blocks allocated. The new bytes are zeros. `bytes` must be above 0. */
 MUST_USE enum err file_extend(int fd, uint64_t bytes, struct why *why);
-/* Creates a file of this size with all its blocks allocated. */
+/* Creates a file of this size with all its blocks allocated, and syncs it. An existing file is overwritten. */
 MUST_USE enum err file_reserve(const char *path, uint64_t bytes, struct why *why);
 
 struct file_disk {

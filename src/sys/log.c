@@ -174,9 +174,10 @@ bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppr
 {
     uint64_t now_ms = gate_clock_ms();
 
-    /* gate->next_ms is the earliest time for the next line; 0: there was no line yet. Compute the interval that will
-     * follow this line: twice the previous one, up to max_ms. It starts again at every_ms once the gate has been open
-     * for max_ms without a line. */
+    /* gate->next_ms is the earliest time for the next line; 0: there was no line yet.
+     *
+     * Compute the interval that must follow if this line is written. With an every_ms of 1 s, a call site that keeps
+     * logging gets 1, 2, 4, ... and at most 60 s. If it is silent for 60 s after next_ms, it starts again at 1 s. */
     uint64_t next_ms = atomic_load(&gate->next_ms), max_ms = LOG_BACKOFF_MAX * every_ms;
     uint64_t interval_ms = every_ms;
     bool has_logged_recently = next_ms != 0 && now_ms < next_ms + max_ms;
@@ -232,7 +233,8 @@ static size_t escape_code_point(uint32_t code, char ret_text[8])
  * valid UTF-8. If not, bytes above 0x7f are escaped too. */
 static size_t escape_byte(unsigned char byte, bool is_utf8, char ret_text[8])
 {
-    /* The characters that have a short escape, and at the same positions the letters of those escapes. */
+    /* special_chars[i] is written as a backslash and escape_letters[i]. A NUL is not looked up, because strchr would
+     * find the end of the string. */
     const char *special_chars = "\"\\\n\r\t", *escape_letters = "\"\\nrt";
     const char *found = byte == '\0' ? NULL : strchr(special_chars, byte);
     if (found != NULL) {
@@ -247,15 +249,16 @@ static size_t escape_byte(unsigned char byte, bool is_utf8, char ret_text[8])
     return 1;
 }
 
-/* Appends text as the inside of a JSON string. If it does not fit, appends "..." and returns false. */
+/* Appends text with the escapes of a JSON string, but without quotes. If it is too long, appends the part that fits and
+ * "...", and returns false. */
 static bool line_put_escaped(struct log_line *line, const char *text, size_t len)
 {
     const size_t ellipsis_len = 3;
     bool is_utf8 = utf8_is_valid(bytes_of(text, len));
     for (size_t i = 0; i < len;) {
-        /* Take the next character, which has source_len bytes, and put its JSON form into `piece`. If the text is not
-         * valid UTF-8, each byte counts as a character. For an unsafe character, utf8_next sets `unsafe` to its code
-         * point. */
+        /* Encode the next character, which has source_len bytes. If the text is not valid UTF-8, each byte counts as a
+         * character. A character of several bytes is copied unchanged unless it is unsafe, in which case utf8_next sets
+         * unsafe_code to its code point. */
         char encoded[8];
         uint32_t unsafe_code = UTF8_SAFE;
         size_t source_len = is_utf8 ? utf8_next(bytes_of(text + i, len - i), &unsafe_code) : 1;
@@ -367,8 +370,8 @@ static bool is_reserved_key(const char *key, size_t len)
            equals_word(key, len, "message") || equals_word(key, len, "text");
 }
 
-/* Appends a field as the JSON member `,"key":value`, or nothing if it does not fit. A value that is not valid JSON
- * as it stands becomes a string. */
+/* Appends a field as the JSON member `,"key":value`, or nothing if it does not fit. An integer, true, false or a quoted
+ * string (which the caller has checked) is copied unchanged. Any other value is escaped and quoted. */
 static void line_put_member(struct log_line *line, const char *key, size_t key_len, const char *value, size_t value_len)
 {
     struct log_line before_member = *line;
@@ -533,11 +536,11 @@ static void writer_run(void *arg)
     mutex_unlock(&writer.lock);
 }
 
-/* Waits up to LOG_WRITE_TIMEOUT_MS for the writer to write its current line, and sets is_stuck if it does not. The caller
- * holds writer.lock.
+/* Waits up to LOG_WRITE_TIMEOUT_MS for the writer to write its current line, and sets is_stuck if it does not. The
+ * caller holds writer.lock.
  *
- * If the whole process is paused, as by SIGSTOP, a single long wait would expire although stderr is not blocked. So
- * the time is split into several waits, of which a pause uses up only one. */
+ * If the whole process is paused, as by SIGSTOP, a single long wait would expire although stderr is not blocked. So the
+ * time is split into several waits, of which a pause uses up only one. */
 static void wait_written_or_mark_stuck(void)
 {
     enum { WAITS = 10 };
@@ -553,8 +556,7 @@ static void send_line(const char *text, size_t len)
 {
     mutex_lock(&writer.lock);
 
-    /* The writer holds only one line at a time. If it has another thread's line, wait until that is written.
-     * wait_written_or_mark_stuck sets is_stuck if a write takes longer than LOG_WRITE_TIMEOUT_MS. */
+    /* The writer holds only one line at a time. If it has another thread's line, wait until that is written. */
     while (writer.len > 0 && !writer.is_stuck)
         wait_written_or_mark_stuck();
 
@@ -580,6 +582,8 @@ enum err log_start_writer(void)
 {
     cond_init(&writer.has_work);
     cond_init(&writer.has_written);
+
+    /* Hold the lock until is_running is set. Otherwise the new thread could find it false, and end at once. */
     mutex_lock(&writer.lock);
     enum err err = thread_start(&writer.thread, "lethe-log", writer_run, NULL);
     writer.is_running = err == OK;
@@ -591,7 +595,8 @@ void log_stop_writer(void)
 {
     mutex_lock(&writer.lock);
 
-    /* If a line is waiting, stderr may be blocked, and the thread might never end. It is then not joined. */
+    /* Wake and join the thread only if it is idle. A thread that has a line may be blocked on stderr forever. If its
+     * write does return, it sees that is_running is false, and ends by itself. */
     bool is_thread_idle = writer.is_running && writer.len == 0;
     writer.is_running = false;
     if (is_thread_idle)

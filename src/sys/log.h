@@ -55,9 +55,9 @@ void log_set(enum log_level level, enum log_format format);
 void log_set_module(const char *module, enum log_level level);
 /* Makes the general level apply to all modules again. */
 void log_reset_modules(void);
-/* Starts a thread that writes the lines, so that a blocked stderr delays a caller by at most LOG_WRITE_TIMEOUT_MS. Later
- * lines are dropped until the blocked one is written. Call it once, and after signal_open, so that the thread inherits
- * the blocked signals.
+/* Starts a thread that writes the lines, so that a blocked stderr delays a caller by at most LOG_WRITE_TIMEOUT_MS.
+ * Later lines are dropped until the blocked one is written. Call it once, and after signal_open, so that the thread
+ * inherits the blocked signals.
  * Errors: ERR_IO if the thread cannot be started. */
 MUST_USE enum err log_start_writer(void);
 void log_stop_writer(void); /* does not wait for a stderr that blocks */
@@ -97,7 +97,8 @@ struct log_gate {
 
 /* Returns whether lines of this level and module are written. */
 bool log_is_on(enum log_level level, const char *module);
-/* Adds a gate that has suppressed a line to the list of log_report_repeats, unless it is there. */
+/* Registers a gate that has suppressed a line, so that log_report_repeats can report the count later, with this level,
+ * module and sentence. Does nothing if the gate is already registered. */
 void log_gate_register(struct log_gate *gate, enum log_level level, const char *module,
                        const char *sentence); /* all with static storage */
 /* Applies the rate limit of log_every. Returns whether the call site may write a line now. If so, *ret_suppressed is

@@ -63,8 +63,9 @@ bool thread_is_runnable(int id)
     ssize_t len = read(fd, text, sizeof(text) - 1);
     (void)close(fd);
 
-    /* The text begins with "id (name) state", and the state R means runnable. Only the name can contain a
-     * parenthesis. */
+    /* The text begins like "123 (lethe-log) R ...": the id, the name and the state, where R means runnable. The name
+     * may itself contain a ')', but the later fields cannot, so search from the end. A failed read gives an empty
+     * text. */
     text[MAX(len, 0)] = '\0';
     const char *name_end = strrchr(text, ')');
     return name_end != NULL && strncmp(name_end, ") R", 3) == 0;
