@@ -24,7 +24,7 @@ struct feed_progress {
     uint64_t index;
     struct feed_scan scan;
     uint64_t sent_id;            /* the reader also has the messages of the next entry up to this message id */
-    struct channel scan_channel; /* the name of the channel whose number is scan.number */
+    struct channel scan_channel; /* the name of the channel whose number is scan.last_item */
 };
 
 struct feed_query {

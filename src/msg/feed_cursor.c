@@ -7,8 +7,8 @@
  *
  * The slots are a list of varints. An even value n stands for n / 2 slots that are not included. An odd value is one
  * included slot: its log index is given as the difference from that of the previous included slot, with the sign in bit
- * 1 and the magnitude in the higher bits. The scan is u8 phase and, unless the phase is 0, u8 repairs, v slot, v
- * target, v number, the position, and v last_forget_index.
+ * 1 and the magnitude in the higher bits. The scan is u8 phase and, unless the phase is 0, u8 missed_records, v slot,
+ * v target, v last_item, the position, and v last_forget_index.
  *
  * Terms:
  * - The *feed* is one stream of the messages and deletes of many channels.
@@ -24,9 +24,9 @@
 #include "msg/remote.h"
 
 enum { VERSION = 0xf1, CRC_BYTES = 4 };
-enum { SLOT_INCLUDED = 1, SLOT_DESCENDS = 2 }; /* the two low bits of the varint of an included slot */
+enum { SLOT_INCLUDED = 1, SLOT_INDEX_IS_LOWER = 2 }; /* the two low bits of the varint of an included slot */
 #define INDEX_MAX (((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1)
-#define NUMBER_MAX (((uint64_t)1 << 63) - 1)
+#define ITEM_MAX (((uint64_t)1 << 63) - 1)
 
 uint64_t feed_filter_hash(struct feed_filter filter)
 {
@@ -68,7 +68,7 @@ static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
         if (slot->index >= previous_index)
             buf_put_varint(buf, (slot->index - previous_index) << 2 | SLOT_INCLUDED);
         else
-            buf_put_varint(buf, (previous_index - slot->index) << 2 | SLOT_DESCENDS | SLOT_INCLUDED);
+            buf_put_varint(buf, (previous_index - slot->index) << 2 | SLOT_INDEX_IS_LOWER | SLOT_INCLUDED);
         previous_index = slot->index;
         excluded_count = 0;
     }
@@ -93,7 +93,7 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
 
         /* An odd value is one slot. Its log index is relative to that of the previous included slot. */
         uint64_t distance = word >> 2;
-        previous_index = (word & SLOT_DESCENDS) != 0 ? previous_index - distance : previous_index + distance;
+        previous_index = (word & SLOT_INDEX_IS_LOWER) != 0 ? previous_index - distance : previous_index + distance;
         codec_check(codec, previous_index <= INDEX_MAX);
         cursor->slots[i++] = (struct feed_slot){.index = previous_index, .is_included = true};
     }
@@ -112,10 +112,10 @@ void feed_scan_fields(struct codec *codec, struct feed_scan *scan)
     if (scan->phase == FEED_NO_SCAN)
         return;
 
-    codec_bool(codec, &scan->repairs);
+    codec_bool(codec, &scan->missed_records);
     codec_u32(codec, &scan->slot, SLOTS_MAX - 1);
     codec_u64(codec, &scan->target, INDEX_MAX);
-    codec_u64(codec, &scan->number, NUMBER_MAX);
+    codec_u64(codec, &scan->last_item, ITEM_MAX);
     msg_position_fields(codec, &scan->position);
     codec_u64(codec, &scan->last_forget_index, INDEX_MAX);
 }
@@ -191,8 +191,8 @@ struct feed_progress feed_cursor_get(const struct feed_cursor *cursor, uint32_t 
 void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_progress *progress)
 {
     cursor->slots[slot] = (struct feed_slot){progress->index, .is_included = true};
-    /* Store a scan that is under way, or clear the one that this slot has finished. Otherwise keep the scan of another
-     * slot. */
+    /* A cursor has room for the scan of only one slot. Store this slot's scan if it is under way, or clear it if it has
+     * just finished. If neither, the stored scan belongs to another slot, and stays. */
     if (progress->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
         cursor->scan = progress->scan;
 }

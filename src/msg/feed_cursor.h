@@ -26,11 +26,9 @@ struct feed_slot {
 
 enum feed_phase {
     FEED_NO_SCAN,
-    FEED_RECORDS, /* sends the delete records. `number` is the log index of the last one sent */
-    /* sends the changes of each channel. `number` is row_channel.number of the last channel examined; 0: none */
-    FEED_CHANNELS,
-    /* sends the numbers of forgotten channels (FEED_FORGET). This is done for the channel numbers up to `number` */
-    FEED_NUMBERS,
+    FEED_RECORDS,  /* sends the delete records */
+    FEED_CHANNELS, /* sends the changes of each channel */
+    FEED_NUMBERS,  /* sends the numbers of forgotten channels (FEED_FORGET) */
 };
 
 /* The progress of a scan. The feed normally finds changes in an in-memory list (recent.h). If that list does not reach
@@ -38,11 +36,16 @@ enum feed_phase {
  * the scan then starts again. */
 struct feed_scan {
     uint8_t phase; /* enum feed_phase */
-    bool repairs;  /* the delete log does not reach back far enough, so the scan sends all deleted ranges */
+    /* The delete log has dropped records that the reader has not seen. FEED_CHANNELS makes up for that: it also sends
+     * the deleted ranges and the edits of each changed channel. */
+    bool missed_records;
     uint32_t slot;
     uint64_t target; /* the reader's log index in this slot when the scan is complete */
-    uint64_t number;
-    /* FEED_CHANNELS: the position within channel `number`; all zero: that channel is complete */
+    /* The last item that the current phase has reached, from which the next query continues; 0: none yet. The items of
+     * FEED_RECORDS are the log indexes of delete records. Those of the other phases are channel numbers
+     * (row_channel.number). */
+    uint64_t last_item;
+    /* FEED_CHANNELS: the position within the channel whose number is last_item; all zero: that channel is complete */
     struct msg_position position;
     /* the highest log index of a FORGET that any replica had applied when it served the scan */
     uint64_t last_forget_index;

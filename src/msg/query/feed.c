@@ -9,7 +9,7 @@
  *   reaches it.
  * - CHANNELS sends the new messages of each channel, from msg_get_changes.
  *
- * If the delete log no longer reaches back to the reader, the scan sets `repairs` and has these phases instead:
+ * If the delete log no longer reaches back to the reader, the scan sets `missed_records` and has these phases instead:
  * - CHANNELS also sends the deleted ranges and the edits of each channel that has changed.
  * - NUMBERS, if a channel was forgotten, sends all channel numbers (row_channel.number) that are not in use, so that
  *   the reader drops the channels that had them. It comes last, so that it includes the channels that are forgotten
@@ -286,7 +286,7 @@ static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
 {
     struct feed_scan *scan = &walk->progress.scan;
     *scan = (struct feed_scan){.phase = (uint8_t)phase,
-                               .repairs = scan->repairs,
+                               .missed_records = scan->missed_records,
                                .slot = walk->view.slot,
                                .target = scan->target,
                                .last_forget_index = scan->last_forget_index};
@@ -301,14 +301,14 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
     struct feed_scan *scan = &walk->progress.scan;
-    /* In this phase, scan->number is the log index of the last record that was sent; 0: none yet. */
-    uint64_t after_index = MAX(scan->number, walk->progress.index);
+    /* In this phase, scan->last_item is the log index of the last record that was sent; 0: none yet. */
+    uint64_t after_index = MAX(scan->last_item, walk->progress.index);
 
-    /* If the delete log no longer has all records that the reader needs, this phase sends nothing. `repairs` makes the
-     * phase CHANNELS send the deletes instead. */
-    scan->repairs = walk->state.floor.index > after_index;
+    /* If the delete log no longer has all records that the reader needs, this phase sends nothing. `missed_records`
+     * makes the phase CHANNELS send the deletes instead. */
+    scan->missed_records = walk->state.floor.index > after_index;
     struct store_iter *iter = NULL;
-    if (!scan->repairs && after_index < scan->target)
+    if (!scan->missed_records && after_index < scan->target)
         iter = store_iter_delete_log(view->store, view->snapshot, view->slot, /* channel */ NULL, after_index + 1,
                                      scan->target);
 
@@ -317,7 +317,7 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
     for (uint32_t records_read = 1; err == OK && !is_at_limit && iter != NULL && store_iter_next(iter);
          records_read++) {
         err = add_record(walk, store_iter_delete_record(iter), why);
-        scan->number = store_iter_number(iter); /* the record's log index */
+        scan->last_item = store_iter_number(iter); /* the record's log index */
         is_at_limit = is_full(walk) || records_read == walk->query->max_items;
     }
 
@@ -344,12 +344,12 @@ static enum err close_channels(struct feed_walk *walk, struct store_iter *iter, 
 }
 
 /* Sets progress.scan_channel to the name of the channel at which the scan stands, because a cursor stores only its
- * number (scan.number). If that channel no longer exists, restarts the phase CHANNELS. */
+ * number (scan.last_item). If that channel no longer exists, restarts the phase CHANNELS. */
 static enum err find_scan_channel_name(struct feed_walk *walk, struct why *why)
 {
     struct store_iter *iter = open_channels(walk, walk->query->filter, /* after */ (struct channel){0});
     while (walk->progress.scan_channel.id.len == 0 && store_iter_next(iter))
-        if (store_iter_channel_row(iter)->number == walk->progress.scan.number)
+        if (store_iter_channel_row(iter)->number == walk->progress.scan.last_item)
             walk->progress.scan_channel = copy_channel(walk, store_iter_channel(iter));
 
     if (walk->progress.scan_channel.id.len == 0)
@@ -379,7 +379,7 @@ static enum err list_next_channels(struct feed_walk *walk, struct channel_batch 
     if (progress->scan_channel.id.len > 0 && progress->scan.position.history != 0) {
         ret->readers[0] = (struct msg_reader){.channel = copy_channel(walk, progress->scan_channel),
                                               .position = progress->scan.position};
-        ret->numbers[ret->count++] = progress->scan.number;
+        ret->numbers[ret->count++] = progress->scan.last_item;
     }
 
     /* Add the channels after progress->scan_channel. For each, ask for all changes after the reader's log index. */
@@ -397,8 +397,8 @@ static enum err list_next_channels(struct feed_walk *walk, struct channel_batch 
 static void add_channel_events(struct feed_walk *walk, struct channel channel, uint64_t channel_number,
                                const struct msg_change *change)
 {
-    /* Without `repairs`, the phase RECORDS has already sent the deletes and edits. */
-    if (walk->progress.scan.repairs) {
+    /* Without `missed_records`, the phase RECORDS has already sent the deletes and edits. */
+    if (walk->progress.scan.missed_records) {
         if (change->deleted_count > 0)
             add_event(walk, (struct feed_event){.kind = FEED_DELETE,
                                                 .channel = channel,
@@ -420,7 +420,7 @@ static void add_channel_events(struct feed_walk *walk, struct channel channel, u
     /* If the channel has more changes, the next query continues in it at change->next. Otherwise the position is
      * zeroed, and the next query begins with the following channel. */
     walk->progress.scan_channel = channel;
-    walk->progress.scan.number = channel_number;
+    walk->progress.scan.last_item = channel_number;
     walk->progress.scan.position = change->more ? change->next : (struct msg_position){0};
 }
 
@@ -433,17 +433,17 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
 
     /* The scan continues from the channel at which the previous query stopped, and needs its name. A reader that
      * resumes from a cursor has only the channel's number (0: no channel yet), so look the name up. */
-    bool lacks_name = scan->number != 0 && walk->progress.scan_channel.id.len == 0;
+    bool lacks_name = scan->last_item != 0 && walk->progress.scan_channel.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
         err = list_next_channels(walk, &batch, why);
     if (err != OK)
         return err;
 
-    /* No channel is left, which normally ends the scan. But with `repairs` the reader has missed delete records. If a
+    /* No channel is left, which normally ends the scan. But if the reader has missed delete records, and a
      * channel was forgotten after the reader's log index, the phase NUMBERS must still tell it so. */
     if (batch.count == 0) {
-        bool may_have_missed_forget = scan->repairs && walk->state.last_forget_index > walk->progress.index;
+        bool may_have_missed_forget = scan->missed_records && walk->state.last_forget_index > walk->progress.index;
         begin_phase(walk, may_have_missed_forget ? FEED_NUMBERS : FEED_NO_SCAN);
         return OK;
     }
@@ -472,7 +472,7 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     return err;
 }
 
-/* Lists the numbers of the existing channels above scan.number in ascending order, as uint64_t. A sentinel above all
+/* Lists the numbers of the existing channels above scan.last_item in ascending order, as uint64_t. A sentinel above all
  * numbers assigned so far ends the list, so that there is a gap after the last channel too.
  *
  * It ignores the filter. The reader drops every channel whose number is not listed, and it may have got some of its
@@ -485,7 +485,7 @@ static enum err list_numbers_in_use(struct feed_walk *walk, struct buf *ret, str
     struct store_iter *iter =
         open_channels(walk, (struct feed_filter){.type = CHANNEL_TYPE_ANY}, /* after */ (struct channel){0});
     while (store_iter_next(iter))
-        if (store_iter_channel_row(iter)->number > walk->progress.scan.number)
+        if (store_iter_channel_row(iter)->number > walk->progress.scan.last_item)
             buf_append(ret, &store_iter_channel_row(iter)->number, sizeof(uint64_t));
 
     buf_append(ret, &sentinel, sizeof(sentinel));
@@ -500,7 +500,7 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 {
     struct feed_scan *scan = &walk->progress.scan;
 
-    /* Earlier queries have covered the numbers up to scan->number. List the numbers in use above it, ascending. The
+    /* Earlier queries have covered the numbers up to scan->last_item. List the numbers in use above it, ascending. The
      * list ends with a number above all that were assigned, so that the last gap has an end too. */
     struct buf list = BUF_INIT;
     enum err err = list_numbers_in_use(walk, &list, why);
@@ -512,9 +512,9 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
     struct range *gaps = arena_alloc(walk->arena, batch_count * sizeof(*gaps));
     uint32_t gaps_count = 0;
     for (size_t i = 0; i < batch_count; i++) {
-        if (used_numbers[i] > scan->number + 1)
-            gaps[gaps_count++] = (struct range){scan->number + 1, used_numbers[i] - 1};
-        scan->number = MAX(scan->number, used_numbers[i]);
+        if (used_numbers[i] > scan->last_item + 1)
+            gaps[gaps_count++] = (struct range){scan->last_item + 1, used_numbers[i] - 1};
+        scan->last_item = MAX(scan->last_item, used_numbers[i]);
     }
 
     if (gaps_count > 0)
