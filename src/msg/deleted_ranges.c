@@ -19,7 +19,8 @@ enum { STEPS_MAX = 8 }; /* beyond this many iterator steps, a seek is faster */
 
 struct store_iter *rows_iter_deleted(struct channel_rows rows, uint64_t from, uint64_t to, bool descending)
 {
-    /* No deleted range ends after last_seq of the channel row. If the channel has none, search an empty interval. */
+    /* No deleted range ends after last_seq of the channel row. If nothing is deleted, set `to` to 0: seqs begin at 1,
+     * so the iterator then finds nothing. */
     to = rows.row->deleted_count == 0 ? 0 : MIN(to, rows.row->last_seq);
     struct store_iter *iter =
         store_iter_deleted(rows.store, rows.snapshot, rows.slot, rows.channel, MAX(from, 1), to, descending);
@@ -96,7 +97,7 @@ enum err rows_find_at_or_before(struct channel_rows rows, uint64_t seq, struct s
     if (err == ERR_NOT_FOUND && seq > row->last_seq) {
         err = rows_find_newest(rows, scratch, ret);
         if (err == OK && ret->seq > seq)
-            return ERR_CORRUPT; /* seq has no row, and is not deleted */
+            return ERR_CORRUPT; /* a later message exists, so the one at seq is missing */
     }
     if (err != ERR_NOT_FOUND)
         return err;
@@ -131,16 +132,16 @@ enum err rows_find_at_or_before(struct channel_rows rows, uint64_t seq, struct s
 void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, struct range range)
 {
     *ret = (struct deleted_ranges){.iter = rows_iter_deleted(rows, range.start, range.end, /* descending */ false)};
-    ret->is_valid = store_iter_next(ret->iter);
-    if (ret->is_valid)
-        ret->at = *store_iter_deleted_row(ret->iter);
+    ret->has_current = store_iter_next(ret->iter);
+    if (ret->has_current)
+        ret->current = *store_iter_deleted_row(ret->iter);
 }
 
 bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq)
 {
     /* A seek pays only for a long deleted range. The iterator steps over a short one by itself. */
-    if (deleted_ranges_has(deleted_ranges, *seq) && deleted_ranges->at.end - *seq >= STEPS_MAX)
-        store_iter_seek(messages, deleted_ranges->at.end + 1);
+    if (deleted_ranges_has(deleted_ranges, *seq) && deleted_ranges->current.end - *seq >= STEPS_MAX)
+        store_iter_seek(messages, deleted_ranges->current.end + 1);
 
     if (!store_iter_next(messages))
         return false;
@@ -151,19 +152,19 @@ bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct s
 bool deleted_ranges_advance_to(struct deleted_ranges *deleted_ranges, uint64_t seq)
 {
     /* Step forward, and seek once if that has not been enough after STEPS_MAX steps. */
-    for (uint32_t steps = 0; deleted_ranges->is_valid && deleted_ranges->at.end < seq; steps++) {
+    for (uint32_t steps = 0; deleted_ranges->has_current && deleted_ranges->current.end < seq; steps++) {
         if (steps == STEPS_MAX)
             store_iter_seek(deleted_ranges->iter, seq);
-        deleted_ranges->is_valid = store_iter_next(deleted_ranges->iter);
-        if (deleted_ranges->is_valid)
-            deleted_ranges->at = *store_iter_deleted_row(deleted_ranges->iter);
+        deleted_ranges->has_current = store_iter_next(deleted_ranges->iter);
+        if (deleted_ranges->has_current)
+            deleted_ranges->current = *store_iter_deleted_row(deleted_ranges->iter);
     }
-    return deleted_ranges->is_valid;
+    return deleted_ranges->has_current;
 }
 
 bool deleted_ranges_has(struct deleted_ranges *deleted_ranges, uint64_t seq)
 {
-    return deleted_ranges_advance_to(deleted_ranges, seq) && deleted_ranges->at.start <= seq;
+    return deleted_ranges_advance_to(deleted_ranges, seq) && deleted_ranges->current.start <= seq;
 }
 
 enum err deleted_ranges_close(struct deleted_ranges *deleted_ranges)

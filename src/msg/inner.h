@@ -55,8 +55,8 @@ MUST_USE enum err rows_find_at_or_before(struct channel_rows rows, uint64_t seq,
 
 struct deleted_ranges {
     struct store_iter *iter; /* owned; NULL: the channel has no deleted range to visit */
-    bool is_valid;
-    struct row_deleted at; /* valid if is_valid */
+    bool has_current;        /* false: the pass has ended */
+    struct row_deleted current;
 };
 
 /* Starts an ascending pass over the deleted ranges that overlap range. End it with deleted_ranges_close. */
@@ -65,7 +65,7 @@ void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, s
  * ranges. The function keeps in *seq the lowest seq that can come next. Initialize *seq to the lower bound of
  * `messages`. */
 bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq);
-/* Moves `at` to the first deleted range that ends at seq or later. False: there is none. seq must not decrease. */
+/* Moves `current` to the first deleted range that ends at seq or later. False: there is none. seq must not decrease. */
 bool deleted_ranges_advance_to(struct deleted_ranges *deleted_ranges, uint64_t seq);
 /* Calls deleted_ranges_advance_to, and returns whether seq is deleted. */
 bool deleted_ranges_has(struct deleted_ranges *deleted_ranges, uint64_t seq);

@@ -23,14 +23,14 @@ enum { DEFAULT_CAPACITY = 131072, RING_MIN = 4 };
 struct change_ring {
     pthread_mutex_t lock;
     struct recent_change *changes; /* owned, including their channel ids; NULL: none was added yet */
-    uint64_t *chains; /* owned; for each hash chain, the number of its newest change, plus 1; 0: the chain is empty */
+    uint64_t *chain_heads;         /* owned; for each hash chain, the number of its newest change, plus 1; 0: empty */
     uint64_t first, end;  /* the ring holds the changes numbered first to end - 1; change n is at n % capacity */
     uint64_t after_index; /* the ring has all changes of the entries in (after_index, through_index] */
     atomic_uint_fast64_t through_index;
 };
 
 struct recent {
-    uint32_t slot_count, ring_capacity; /* capacity: the number of changes in one ring */
+    uint32_t slot_count, ring_capacity; /* ring_capacity: the number of changes in one ring */
     struct change_ring rings[];
 };
 
@@ -54,7 +54,7 @@ static struct recent_change *change_at(const struct recent *recent, const struct
     return &ring->changes[n % recent->ring_capacity];
 }
 
-static void remove_name(struct recent_change *change)
+static void erase_channel_id(struct recent_change *change)
 {
     free((void *)change->channel.id.data);
     change->channel.id = BYTES_NONE;
@@ -67,7 +67,7 @@ static void remove_oldest(struct recent *recent, struct change_ring *ring)
 
     /* Other changes of the same entry may remain, but the ring is now complete only for later entries. */
     ring->after_index = oldest->index;
-    remove_name(oldest);
+    erase_channel_id(oldest);
 }
 
 struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
@@ -88,7 +88,7 @@ void recent_free(struct recent *recent)
     for (uint32_t i = 0; i < recent->slot_count; i++) {
         recent_reset(recent, i, /* applied_index */ 0); /* frees the channel ids of the changes */
         free(recent->rings[i].changes);
-        free(recent->rings[i].chains);
+        free(recent->rings[i].chain_heads);
         pthread_mutex_destroy(&recent->rings[i].lock);
     }
     free(recent);
@@ -110,7 +110,7 @@ static void add_change(struct recent *recent, struct change_ring *ring, struct r
 {
     if (ring->changes == NULL) {
         ring->changes = alloc_array(recent->ring_capacity, sizeof(*ring->changes));
-        ring->chains = alloc_array(recent->ring_capacity, sizeof(*ring->chains));
+        ring->chain_heads = alloc_array(recent->ring_capacity, sizeof(*ring->chain_heads));
     }
 
     if (ring->end - ring->first == recent->ring_capacity)
@@ -121,7 +121,7 @@ static void add_change(struct recent *recent, struct change_ring *ring, struct r
 
     /* The change becomes the first of its hash chain. Changes are numbered as they arrive. A link is the number of a
      * change plus 1, so that 0 can mean none. */
-    uint64_t *chain = &ring->chains[change.hash % recent->ring_capacity];
+    uint64_t *chain = &ring->chain_heads[change.hash % recent->ring_capacity];
     change.previous = *chain;
     *change_at(recent, ring, ring->end++) = change;
     *chain = ring->end; /* the new change has the number end - 1 */
@@ -163,6 +163,8 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
 {
     uint64_t hash = channel_hash(channel);
     struct change_ring *ring = lock_ring(recent, slot);
+
+    /* Forgetting is itself a change that readers must see. Like a delete, it is recorded without messages. */
     add_change(recent, ring, (struct recent_change){.index = index, .channel = channel});
 
     /* All changes of the channel are in one hash chain. Walk it from the change just added to ever older ones. The ring
@@ -171,7 +173,7 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
     for (uint64_t link = ring->end; link > ring->first;) {
         struct recent_change *change = change_at(recent, ring, link - 1);
         if (change->hash == hash && channel_is_equal(change->channel, channel))
-            remove_name(change);
+            erase_channel_id(change);
         link = change->previous;
     }
     unlock_ring(ring);

@@ -137,18 +137,19 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_count
     }
 
     /* The requested and the deleted ranges both ascend, so one pass adds up their overlaps. deleted_ranges_advance_to
-     * moves deleted_ranges.at to the first deleted range that ends at or after the given seq. */
+     * moves deleted_ranges.current to the first deleted range that ends at or after the given seq. */
     struct deleted_ranges deleted_ranges; /* an iterator */
     open_deleted_ranges(preview, &deleted_ranges);
     *ret_count = 0;
     for (uint32_t i = 0; i < preview->count; i++) {
         struct range range = preview->ranges[i];
         bool found = deleted_ranges_advance_to(&deleted_ranges, range.start);
-        while (found && deleted_ranges.at.start <= range.end) {
-            *ret_count += range_overlap(range, (struct range){deleted_ranges.at.start, deleted_ranges.at.end});
-            if (deleted_ranges.at.end > range.end)
+        while (found && deleted_ranges.current.start <= range.end) {
+            *ret_count +=
+                range_overlap(range, (struct range){deleted_ranges.current.start, deleted_ranges.current.end});
+            if (deleted_ranges.current.end > range.end)
                 break; /* this deleted range may also overlap the next requested one */
-            found = deleted_ranges_advance_to(&deleted_ranges, deleted_ranges.at.end + 1);
+            found = deleted_ranges_advance_to(&deleted_ranges, deleted_ranges.current.end + 1);
         }
     }
 
@@ -172,7 +173,7 @@ static enum err find_first_remaining(const struct preview *preview, uint64_t *re
         if (preview->ranges[i].end >= candidate)
             candidate = preview->ranges[i].end + 1;
         if (deleted_ranges_has(&deleted_ranges, candidate))
-            candidate = deleted_ranges.at.end + 1;
+            candidate = deleted_ranges.current.end + 1;
     }
 
     *ret_seq = candidate > view->last_seq ? 0 : candidate;
