@@ -55,8 +55,8 @@ static void read_authorization(struct request_headers *headers, const char *valu
     headers->authorization = value;
 }
 
-/* Does the work of keep_header for the names that begin with a 'c'. */
-static void keep_content_header(struct request_headers *headers, const char *name, const char *value)
+/* Does the work of store_header for the names that begin with a 'c'. */
+static void store_content_header(struct request_headers *headers, const char *name, const char *value)
 {
     if (strcasecmp(name, "Content-Type") == 0)
         read_content_type(headers, value);
@@ -67,7 +67,7 @@ static void keep_content_header(struct request_headers *headers, const char *nam
 }
 
 /* Stores a header in `headers`, if the server uses it. */
-static void keep_header(struct request_headers *headers, const char *name, const char *value)
+static void store_header(struct request_headers *headers, const char *name, const char *value)
 {
     /* Switch on the first letter, which 0x20 turns into lower case, so that each name is compared with only a few
      * others. */
@@ -81,7 +81,7 @@ static void keep_header(struct request_headers *headers, const char *name, const
             headers->has_preflight_method = true;
         break;
     case 'c':
-        keep_content_header(headers, name, value);
+        store_content_header(headers, name, value);
         break;
     case 'e':
         if (strcasecmp(name, "Expect") == 0)
@@ -202,7 +202,7 @@ static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char 
     head->next_line_address = (uintptr_t)value + value_len + LINE_END_LEN;
     head->usual_size += name_len + COLON_LEN + BLANK_LEN + value_len + LINE_END_LEN;
 
-    keep_header(&head->ex->req.headers, name, trim_unless_transfer_encoding(head->ex, name, value, value_len));
+    store_header(&head->ex->req.headers, name, trim_unless_transfer_encoding(head->ex, name, value, value_len));
     return MHD_YES;
 }
 

@@ -60,7 +60,7 @@ static void stop_and_free(struct http *http)
     wake_all(http);
     for (uint32_t i = 0; i < http->loops_count; i++)
         thread_join(&http->loops[i].thread);
-    worker_stop(&http->worker);
+    worker_stop(&http->cpu_workers);
     worker_stop(&http->read_threads);
 
     /* While is_full is set, closing a connection wakes the first loop, so that it accepts again. Clear it now, or the
@@ -129,7 +129,7 @@ static struct http *new_http(const struct http_options *options, struct node *no
 
     /* There are two pools of threads: one for CPU-bound work on large bodies, and one for reads that may wait for the
      * disk. */
-    worker_init(&http->worker, suspend_run_on_worker, /* runnable_max */ options->threads);
+    worker_init(&http->cpu_workers, suspend_run_on_worker, /* runnable_max */ options->threads);
     worker_init(&http->read_threads, suspend_run_on_read_thread, /* runnable_max */ options->threads);
 
     cors_init(&http->cors, (const char *const *)options->cors_origins.items, options->cors_origins.count);
@@ -174,7 +174,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     if (err == OK)
         node_set_listener(node, on_notification, http);
     if (err == OK)
-        err = worker_start(&http->worker, /* thread name */ "work", (options->threads + 1) / 2);
+        err = worker_start(&http->cpu_workers, /* thread name */ "work", (options->threads + 1) / 2);
     if (err == OK)
         err = worker_start(&http->read_threads, /* thread name */ "page",
                            MIN(options->threads * HTTP_READ_THREADS, WORKER_THREADS_MAX));
@@ -269,13 +269,13 @@ void http_stop(struct http *http, uint32_t timeout_ms)
     if (http == NULL)
         return;
 
-    http->end_ms = clock_mono_ms() + timeout_ms;
+    http->stop_deadline_ms = clock_mono_ms() + timeout_ms;
     atomic_store(&http->shared.is_stopping, true);
     wake_all(http);
 
     /* The first loop may still accept clients until it has closed the listeners, so wait for that too. */
     while ((!atomic_load(&http->has_closed_listeners) || count_open_requests(http) > 0) &&
-           clock_mono_ms() < http->end_ms)
+           clock_mono_ms() < http->stop_deadline_ms)
         pause_ms(5);
 
     stop_and_free(http);

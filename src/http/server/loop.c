@@ -47,7 +47,7 @@ enum {
 static void continue_after_worker(struct exchange *ex)
 {
     /* The connection's deadline was paused meanwhile. */
-    connection_set_deadline(ex, connection_of(ex)->left_ms);
+    connection_set_deadline(ex, connection_of(ex)->paused_timeout_ms);
 
     /* If a handler has asked for a wait, the connection stays suspended. A stream starts its waits itself, once it is
      * resumed. */
@@ -60,7 +60,7 @@ static void continue_after_worker(struct exchange *ex)
 
 /* Handles what other threads have put into the mailbox: new connections, and requests that return from the node or from
  * a worker thread. */
-static void take_mail(struct loop *loop)
+static void handle_mail(struct loop *loop)
 {
     struct mailbox_item *next = mailbox_take(&loop->mailbox);
     while (next != NULL) {
@@ -139,7 +139,7 @@ static void wait_for_work(struct loop *loop)
  * the shutdown is up. */
 static bool has_active_client(const struct loop *loop)
 {
-    if (loop->now_ms >= loop->http->end_ms)
+    if (loop->now_ms >= loop->http->stop_deadline_ms)
         return false;
     if (atomic_load(&loop->requests) > 0)
         return true;
@@ -180,7 +180,7 @@ void loop_run(void *arg)
 
         /* Resume the requests whose wait is over: those that other threads have returned, the sleepers, and the readers
          * that have waited for new data. */
-        take_mail(loop);
+        handle_mail(loop);
         suspend_wake_sleepers(loop);
         watch_end_due_waits(&loop->watch, loop->now_ms, suspend_resume);
 
@@ -188,7 +188,7 @@ void loop_run(void *arg)
         if (loop->now_ms >= loop->next_sweep_ms || http_is_stopping(&loop->http->shared)) {
             connection_close_late(loop);
             connection_evict_idle(loop);
-            suspend_refuse_late(loop);
+            suspend_refuse_overdue(loop);
             loop->next_sweep_ms = loop->now_ms + SWEEP_EVERY_MS;
         }
 
@@ -225,7 +225,7 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
     list_init(&loop->daemons);
     list_init(&loop->busy_daemons);
     watch_init(&loop->watch, &http->shared);
-    loop->to_start_end = &loop->to_start; /* the tail pointer of an empty queue */
+    loop->start_queue_tail = &loop->start_queue; /* the tail pointer of an empty queue */
 
     /* Set all descriptors before the first return, because loop_close closes those that are not -1. */
     loop->mailbox.fd = -1;

@@ -59,45 +59,45 @@ static bool increment_if_below(atomic_uint *count, uint32_t limit)
 }
 
 /* Takes the place of a client or an operator, if one is free. */
-static bool try_take(struct http *http, const struct place *place)
+static bool try_occupy(struct http *http, const struct place *place)
 {
     uint32_t limit = place->kind == PLACE_CLIENT ? client_limit(http, place->listener) : HTTP_OPERATOR_CONNECTIONS;
-    atomic_uint *of_address = address_counter(place);
+    atomic_uint *address_count = address_counter(place);
 
     /* Count the place for the address first, and undo that if the listener is full. */
-    if (of_address != NULL && !increment_if_below(of_address, address_limit(http)))
+    if (address_count != NULL && !increment_if_below(address_count, address_limit(http)))
         return false;
     if (increment_if_below(listener_counter(http, place), limit))
         return true;
-    if (of_address != NULL)
-        atomic_fetch_sub(of_address, 1);
+    if (address_count != NULL)
+        atomic_fetch_sub(address_count, 1);
     return false;
 }
 
 /* Counts a place regardless of the limits. */
-static void take_beyond_limits(struct http *http, const struct place *place)
+static void occupy_beyond_limits(struct http *http, const struct place *place)
 {
-    atomic_uint *of_address = address_counter(place);
-    if (of_address != NULL)
-        atomic_fetch_add(of_address, 1);
+    atomic_uint *address_count = address_counter(place);
+    if (address_count != NULL)
+        atomic_fetch_add(address_count, 1);
     atomic_fetch_add(listener_counter(http, place), 1);
 }
 
 struct place places_enter(struct http *http, int listener, struct address *address)
 {
     struct place place = {PLACE_CLIENT, listener, address};
-    if (try_take(http, &place))
+    if (try_occupy(http, &place))
         return place;
     place.kind = PLACE_LOBBY;
-    take_beyond_limits(http, &place);
+    occupy_beyond_limits(http, &place);
     return place;
 }
 
 void places_leave(struct http *http, const struct place *place)
 {
-    atomic_uint *of_address = address_counter(place);
-    if (of_address != NULL)
-        atomic_fetch_sub(of_address, 1);
+    atomic_uint *address_count = address_counter(place);
+    if (address_count != NULL)
+        atomic_fetch_sub(address_count, 1);
     atomic_fetch_sub(listener_counter(http, place), 1);
 
     /* The first loop does not accept while the lobby is full, so tell it that there is room again. */
@@ -108,12 +108,12 @@ void places_leave(struct http *http, const struct place *place)
 bool places_move(struct http *http, struct place *place, enum place_kind kind)
 {
     assert(place->kind == PLACE_LOBBY && kind != PLACE_LOBBY);
-    const struct place next = {kind, place->listener, place->address};
-    if (!try_take(http, &next))
+    const struct place new_place = {kind, place->listener, place->address};
+    if (!try_occupy(http, &new_place))
         return false;
 
     places_leave(http, place);
-    *place = next;
+    *place = new_place;
     return true;
 }
 
@@ -133,14 +133,14 @@ void places_force(struct http *http, struct place *place)
     assert(place->kind == PLACE_LOBBY);
     places_leave(http, place);
     place->kind = PLACE_CLIENT;
-    take_beyond_limits(http, place);
+    occupy_beyond_limits(http, place);
 }
 
 bool places_are_exceeded(struct http *http, const struct place *place)
 {
-    const atomic_uint *of_address = address_counter(place);
+    const atomic_uint *address_count = address_counter(place);
     return atomic_load(listener_counter(http, place)) > client_limit(http, place->listener) ||
-           (of_address != NULL && atomic_load(of_address) > address_limit(http));
+           (address_count != NULL && atomic_load(address_count) > address_limit(http));
 }
 
 bool places_are_full(struct http *http, int listener)

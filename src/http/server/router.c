@@ -91,7 +91,7 @@ const struct route *routes_find_method(const struct route *path_route, const cha
     return NULL;
 }
 
-const char *routes_allow(const struct route *path_route, struct arena *arena)
+const char *routes_allowed_methods(const struct route *path_route, struct arena *arena)
 {
     char text[64] = "";
     size_t len = 0;
@@ -291,7 +291,7 @@ enum err request_find_route(struct request *req, const char *method, struct why 
         return OK;
 
     /* No route has this method. Both the error and the reply to OPTIONS list the path's methods in the header Allow. */
-    ex->allow = routes_allow(path_route, &req->arena);
+    ex->allow = routes_allowed_methods(path_route, &req->arena);
     if (strcmp(method, "OPTIONS") != 0)
         return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow, route_hint(&req->path));
 
@@ -314,10 +314,10 @@ static enum err explain_query_error(struct request *req, const char *allowed, st
     /* Parse the query again, with the names of the body's members allowed. If that succeeds, one of them was the
      * fault. */
     buf_printf(&names, "%s %s", allowed, req->route->members == NULL ? "" : req->route->members);
-    bool has_member = query_parse(req->path.query, buf_string(&names), &req->arena, &query, &ignored) == OK;
+    bool has_body_member = query_parse(req->path.query, buf_string(&names), &req->arena, &query, &ignored) == OK;
     buf_done(&names);
 
-    for (uint32_t i = 0; has_member && i < query.count; i++)
+    for (uint32_t i = 0; has_body_member && i < query.count; i++)
         if (!words_has(allowed, query.items[i].name))
             return why_set(why, ERR_BAD_PARAMETER, "'%.*s' belongs in the JSON body, not in the query",
                            (int)query.items[i].name.len, (const char *)query.items[i].name.data);
@@ -352,7 +352,7 @@ static bool takes_form(const struct route *route, enum body_form form)
 }
 
 /* Checks the size, encoding and type of the body by its headers, before it is read. Sets req->body_form. */
-static enum err check_body_head(struct request *req, struct why *why)
+static enum err check_body_headers(struct request *req, struct why *why)
 {
     const struct request_headers *headers = &req->headers;
     uint64_t max = HTTP_TUNED(req->http, max_body_bytes);
@@ -384,7 +384,7 @@ static enum err check_body_head(struct request *req, struct why *why)
 /* A client sends If-Match, If-None-Match or Idempotency-Key to guard against a conflicting or repeated write. Refuses
  * such a header if the route does not support it, so that the client does not rely on it in vain. A GET writes nothing,
  * so it always passes. */
-static enum err check_conditions(const struct request *req, struct why *why)
+static enum err check_guard_headers(const struct request *req, struct why *why)
 {
     const struct route *route = req->route;
     if (strcmp(route->method, "GET") == 0)
@@ -437,8 +437,8 @@ enum err request_read_head(struct request *req, const char *method, struct why *
     if (req->accepts == MEDIA_NONE)
         return why_set(why, ERR_NOT_ACCEPTABLE, "'Accept' allows none of the media types of this route");
 
-    err = check_conditions(req, why);
-    return err == OK ? check_body_head(req, why) : err;
+    err = check_guard_headers(req, why);
+    return err == OK ? check_body_headers(req, why) : err;
 }
 
 enum err request_read_body(struct request *req, struct why *why)

@@ -11,7 +11,7 @@ const struct route *routes_find_path(const struct path *path);
 /* Returns the route with the same path and this method, or NULL. */
 const struct route *routes_find_method(const struct route *path_route, const char *method);
 /* Returns the methods of a path, for example "GET, HEAD, OPTIONS", in arena. */
-const char *routes_allow(const struct route *path_route, struct arena *arena);
+const char *routes_allowed_methods(const struct route *path_route, struct arena *arena);
 /* Sets req->id, which names the request in logs and errors, from the header X-Request-Id, or to a random id. Sets
  * req->trace from the header traceparent (W3C Trace Context). */
 void request_set_id(struct request *req);

@@ -69,7 +69,7 @@ struct connection {
     struct MHD_Connection *handle; /* borrowed */
     int fd;                        /* borrowed from the library */
     uint64_t deadline_ms;          /* monotonic time at which the connection is closed; 0: never */
-    uint64_t left_ms;              /* time that was left until the deadline when the request went to a worker */
+    uint64_t paused_timeout_ms;    /* on a worker: the time that was left until the deadline; 0: no deadline */
     char remote[LISTEN_REMOTE_SIZE];
     struct place place;
     bool is_closing; /* no longer counted; the library is about to close it */
@@ -99,8 +99,8 @@ struct loop {
     } lobbies[LISTENERS]; /* this loop's part of the lobby of each listener */
     struct watch watch;
     /* Requests that have calls to start, oldest first. The list's items are the `mail` fields of their exchanges. */
-    struct mailbox_item *to_start, **to_start_end;
-    uint32_t to_start_count;
+    struct mailbox_item *start_queue, **start_queue_tail;
+    uint32_t start_queue_count;
     struct list opening;           /* connections passed to the library, which has not reported them as started yet */
     atomic_uint connections_count; /* assigned to this loop; read by the accepting loop */
     atomic_uint requests;          /* requests that have begun and not ended */
@@ -118,10 +118,10 @@ struct http {
     struct tls *tls; /* owned; NULL: plain HTTP */
     struct loop *loops;
     uint32_t loops_count;
-    struct worker_pool worker;       /* threads for CPU-bound work on large bodies */
+    struct worker_pool cpu_workers;  /* threads for CPU-bound work on large bodies */
     struct worker_pool read_threads; /* threads for reads that may wait for the disk */
     atomic_bool has_closed_listeners, must_end;
-    uint64_t end_ms; /* at shutdown, remaining connections are closed at this time; set before must_end */
+    uint64_t stop_deadline_ms; /* remaining connections are closed at this time; set before must_end */
     struct address_limits address_limits;
 
     struct listen_socket listeners[LISTENERS];
@@ -216,7 +216,7 @@ void suspend_run_on_worker(struct exchange *ex, uint32_t thread);
  * stalls. */
 void suspend_run_on_read_thread(struct exchange *ex, uint32_t thread);
 /* Replies 503 to every request, of any loop, that has waited `http.request_timeout` for a disk-read thread. */
-void suspend_refuse_late(struct loop *loop);
+void suspend_refuse_overdue(struct loop *loop);
 
 /* ---- response.c ------------------------------------------------------------------------------ */
 /* Replaces ex->req.out by the next part of a stream, which the route's callback ex->stream_more writes. Returns how the

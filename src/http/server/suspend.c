@@ -17,7 +17,7 @@
 #include "sys/clock.h"
 
 /* Counts one call as ended. After the last one, the request returns to its loop and may be freed at any time. */
-static void end_call(struct exchange *ex)
+static void count_call_ended(struct exchange *ex)
 {
     if (atomic_fetch_sub(&ex->open_calls, 1) == 1)
         exchange_give_back(ex, MAIL_ANSWERED);
@@ -29,7 +29,7 @@ static void on_call_done(struct node_call *call, void *arg)
     struct exchange *ex;
     (void)call;
     CAST_OBJ(ex, arg, EXCHANGE_MAGIC);
-    end_call(ex);
+    count_call_ended(ex);
 }
 
 /* Returns whether the call may change something. An admin call, such as one about a job, counts as a write unless
@@ -46,8 +46,8 @@ static bool may_write(const struct request *req, const struct node_call *call)
 /* Starts all calls of a request. The request returns to its loop when the last one has ended. */
 static void start_calls(struct exchange *ex)
 {
-    /* Count one call too many until the end_call below, so that the request cannot return to its loop before all its
-     * calls are started. */
+    /* Count one call too many until the count_call_ended below, so that the request cannot return to its loop before
+     * all its calls are started. */
     atomic_store(&ex->open_calls, ex->req.calls_count + 1);
     atomic_fetch_add(&ex->mailbox->waiting, 1);
 
@@ -66,16 +66,16 @@ static void start_calls(struct exchange *ex)
         }
     }
 
-    end_call(ex);
+    count_call_ended(ex);
 }
 
 void suspend_start_calls(struct loop *loop)
 {
     /* Take all requests that suspend_for_calls has queued. */
-    struct mailbox_item *next = loop->to_start;
-    loop->to_start = NULL;
-    loop->to_start_end = &loop->to_start;
-    loop->to_start_count = 0;
+    struct mailbox_item *next = loop->start_queue;
+    loop->start_queue = NULL;
+    loop->start_queue_tail = &loop->start_queue;
+    loop->start_queue_count = 0;
 
     while (next != NULL) {
         struct exchange *ex = CONTAINER_OF(next, struct exchange, mail);
@@ -92,12 +92,12 @@ void suspend_for_calls(struct exchange *ex)
     struct loop *loop = loop_of(ex);
     struct mailbox_item *item = &ex->mail;
 
-    /* The queue is a singly linked list, and to_start_end points to its last link. The request's mailbox item is
+    /* The queue is a singly linked list, and start_queue_tail points to its last link. The request's mailbox item is
      * free to serve as the link until its calls have started. */
     item->next = NULL;
-    *loop->to_start_end = item;
-    loop->to_start_end = &item->next;
-    if (++loop->to_start_count == HTTP_STARTED_TOGETHER)
+    *loop->start_queue_tail = item;
+    loop->start_queue_tail = &item->next;
+    if (++loop->start_queue_count == HTTP_STARTED_TOGETHER)
         suspend_start_calls(loop);
 }
 
@@ -134,7 +134,7 @@ void suspend_for_worker(struct exchange *ex)
      * that is left and clear the deadline. The loop restores it when the request returns. */
     uint64_t now_ms = connection->loop->now_ms, deadline_ms = connection->deadline_ms;
     uint64_t left_ms = deadline_ms > now_ms ? deadline_ms - now_ms : 1; /* not 0, which means no deadline */
-    connection->left_ms = deadline_ms == 0 ? 0 : left_ms;
+    connection->paused_timeout_ms = deadline_ms == 0 ? 0 : left_ms;
     connection->deadline_ms = 0;
 
     MHD_suspend_connection(connection_of(ex)->handle);
@@ -142,7 +142,7 @@ void suspend_for_worker(struct exchange *ex)
     struct http *http = connection->loop->http;
     /* A handler asks for a disk-read thread with is_long. The server sets needs_disk for a read of the store. */
     bool may_wait_for_disk = ex->req.is_long || ex->needs_disk;
-    worker_push(may_wait_for_disk ? &http->read_threads : &http->worker, ex);
+    worker_push(may_wait_for_disk ? &http->read_threads : &http->cpu_workers, ex);
 }
 
 /* Does a worker's job for one request: runs its next handler, or writes the next part of its stream. Then returns the
@@ -187,7 +187,7 @@ void suspend_run_on_read_thread(struct exchange *ex, uint32_t thread)
 
 /* The handler of a request that has waited too long for a disk-read thread. It replies with 503, in place of the
  * handler that was to run there. */
-static void refuse_late(struct request *req)
+static void refuse_overdue(struct request *req)
 {
     struct why why;
 
@@ -199,17 +199,17 @@ static void refuse_late(struct request *req)
     reply_instead(req, err, &why);
 }
 
-void suspend_refuse_late(struct loop *loop)
+void suspend_refuse_overdue(struct loop *loop)
 {
-    struct list late;
-    worker_take_late(&loop->http->read_threads, HTTP_TUNED(&loop->http->shared, request_timeout_ms), &late);
-    for (struct list *item = list_first(&late); item != NULL; item = list_first(&late)) {
+    struct list overdue;
+    worker_remove_overdue(&loop->http->read_threads, HTTP_TUNED(&loop->http->shared, request_timeout_ms), &overdue);
+    for (struct list *item = list_first(&overdue); item != NULL; item = list_first(&overdue)) {
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
         list_remove(item);
 
         /* Do the worker's job here, with a handler that only sets the error and so cannot block. The request may belong
          * to another event loop; run_next_step returns it to that one. */
-        ex->next = refuse_late;
+        ex->next = refuse_overdue;
         run_next_step(ex);
     }
 }
@@ -245,8 +245,8 @@ uint64_t suspend_next_ms(const struct loop *loop)
 {
     /* The periodic check of deadlines (the sweep) is needed only if the loop has connections. Those that wait for a
      * change in a channel are in loop->watch; all others are in loop->connections. */
-    bool is_empty = list_is_empty(&loop->connections) && watch_is_empty(&loop->watch);
-    uint64_t ret_ms = is_empty ? 0 : loop->next_sweep_ms;
+    bool has_no_connections = list_is_empty(&loop->connections) && watch_is_empty(&loop->watch);
+    uint64_t ret_ms = has_no_connections ? 0 : loop->next_sweep_ms;
 
     for (struct list *item = loop->sleepers.next; item != &loop->sleepers; item = item->next) {
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);

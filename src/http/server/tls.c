@@ -222,28 +222,28 @@ static bool has_same_pem(const struct pair *a, const struct pair *b)
 enum err tls_reload(struct tls *tls, struct why *why)
 {
     /* Only this thread changes tls->current, so it can read it without the lock. */
-    struct pair *fresh = NULL;
-    enum err err = load_pair(tls->certificate_path, tls->key_path, tls->current, &fresh, why);
+    struct pair *new_pair = NULL;
+    enum err err = load_pair(tls->certificate_path, tls->key_path, tls->current, &new_pair, why);
     if (err != OK)
         return err;
-    if (has_same_pem(tls->current, fresh)) {
-        pair_free(fresh);
+    if (has_same_pem(tls->current, new_pair)) {
+        pair_free(new_pair);
         return OK;
     }
 
     uint64_t now_ms = clock_mono_ms();
     mutex_lock(&tls->lock);
-    struct pair *before = tls->current;
-    tls->current = fresh;
+    struct pair *old_pair = tls->current;
+    tls->current = new_pair;
     mutex_unlock(&tls->lock);
 
     /* A handshake may still use the old pair, so only retire it. Free the pairs that earlier reloads retired more than
      * RETIRED_MS ago. */
-    before->retired_ms = now_ms;
-    list_append(&tls->retired, &before->item);
+    old_pair->retired_ms = now_ms;
+    list_append(&tls->retired, &old_pair->item);
     free_retired(tls, now_ms > RETIRED_MS ? now_ms - RETIRED_MS : 0);
 
-    log_info("http", "reloaded the certificate", "expiry=%" PRIu64, fresh->expiry_s);
+    log_info("http", "reloaded the certificate", "expiry=%" PRIu64, new_pair->expiry_s);
     return OK;
 }
 

@@ -25,10 +25,12 @@ enum {
     DEADLINES_EVERY_MS = 20 /* timeouts are handled in batches, at most this often */
 };
 
+enum { WHOLE_SLOT = 0 }; /* in place of a channel's hash: the topic that every entry of the slot changes */
+
 /* A channel, or a whole slot, with the readers that wait for it. */
 struct topic {
     uint64_t key;
-    struct list link; /* in watch->slots */
+    struct list link; /* in watch->topics_by_slot */
     struct list waiters;
 };
 
@@ -45,10 +47,10 @@ struct watch_lookup {
     uint32_t slot;
 };
 
-/* Returns the key of a topic in watch->topics. channel is a channel_hash, or 0 for the whole slot. */
-static uint64_t key_of(uint32_t slot, uint64_t channel)
+/* Returns the key of a topic in watch->topics. hash is a channel_hash, or WHOLE_SLOT. */
+static uint64_t key_of(uint32_t slot, uint64_t hash)
 {
-    return channel * SLOTS_MAX + slot;
+    return hash * SLOTS_MAX + slot;
 }
 
 void watch_init(struct watch *watch, struct http_shared *http)
@@ -60,9 +62,9 @@ void watch_init(struct watch *watch, struct http_shared *http)
     mutex_init(&watch->lock);
 
     watch->topics = map_new();
-    watch->slots = alloc_array(slot_count, sizeof(*watch->slots));
+    watch->topics_by_slot = alloc_array(slot_count, sizeof(*watch->topics_by_slot));
     for (uint32_t i = 0; i < slot_count; i++)
-        list_init(&watch->slots[i]);
+        list_init(&watch->topics_by_slot[i]);
     list_init(&watch->due);
 }
 
@@ -72,7 +74,7 @@ void watch_done(struct watch *watch)
     heap_done(&watch->deadlines);
     mutex_done(&watch->lock);
     map_free(watch->topics, NULL);
-    free(watch->slots);
+    free(watch->topics_by_slot);
 }
 
 bool watch_is_empty(const struct watch *watch)
@@ -105,11 +107,11 @@ static void mark_topic_readers(struct watch *watch, struct topic *topic, uint64_
 }
 
 /* Marks the readers of a channel that changed at this log index. Also the callback for node_visit_changed. arg is a
- * struct watch_lookup, and channel a channel_hash. */
-static void mark_channel_readers(void *arg, uint64_t channel, uint64_t index)
+ * struct watch_lookup, and hash a channel_hash or WHOLE_SLOT. */
+static void mark_channel_readers(void *arg, uint64_t hash, uint64_t index)
 {
     struct watch_lookup *lookup = arg;
-    mark_topic_readers(lookup->watch, map_find_u64(lookup->watch->topics, key_of(lookup->slot, channel)), index);
+    mark_topic_readers(lookup->watch, map_find_u64(lookup->watch->topics, key_of(lookup->slot, hash)), index);
 }
 
 /* Marks the readers that the newly applied entries of one slot concern. notification.through is the log index of the
@@ -117,16 +119,16 @@ static void mark_channel_readers(void *arg, uint64_t channel, uint64_t index)
 static void mark_slot_readers(struct watch *watch, struct node_notification notification)
 {
     struct watch_lookup lookup = {watch, notification.slot};
-    if (list_is_empty(&watch->slots[notification.slot]))
+    if (list_is_empty(&watch->topics_by_slot[notification.slot]))
         return;
 
-    /* Channel 0 stands for any entry of the slot. */
-    mark_channel_readers(&lookup, 0, notification.through);
+    /* Mark the readers of the whole slot, and then those of each channel that has changed. */
+    mark_channel_readers(&lookup, WHOLE_SLOT, notification.through);
     if (node_visit_changed(http_node(watch->http), notification, mark_channel_readers, &lookup))
         return;
 
     /* The node does not remember which channels have changed, so any of them may have. */
-    LIST_EACH (item, &watch->slots[notification.slot])
+    LIST_EACH (item, &watch->topics_by_slot[notification.slot])
         mark_topic_readers(watch, CONTAINER_OF(item, struct topic, link), notification.through);
 }
 
@@ -140,7 +142,7 @@ static void add_waiter(struct watch *watch, struct waiter *waiter, const struct 
         topic = alloc(sizeof(*topic));
         topic->key = key;
         list_init(&topic->waiters);
-        list_append(&watch->slots[interest->slot], &topic->link);
+        list_append(&watch->topics_by_slot[interest->slot], &topic->link);
         map_put_u64(watch->topics, key, topic);
         waiter->ex->watch_bytes += TOPIC_BYTES;
     }
@@ -252,12 +254,12 @@ static struct exchange *first_due(struct watch *watch)
  * handles several readers. */
 static uint64_t next_check_ms(struct watch *watch)
 {
-    const struct heap_node *first = heap_peek(&watch->deadlines);
-    if (first == NULL)
+    const struct heap_node *earliest_deadline = heap_peek(&watch->deadlines);
+    if (earliest_deadline == NULL)
         return 0;
     if (atomic_load(&watch->has_due))
         return watch->checked_ms + CHANGES_EVERY_MS;
-    return MAX(first->key, watch->checked_ms + DEADLINES_EVERY_MS);
+    return MAX(earliest_deadline->key, watch->checked_ms + DEADLINES_EVERY_MS);
 }
 
 uint64_t watch_next_ms(struct watch *watch, uint64_t next_ms)
@@ -292,10 +294,10 @@ void watch_end_due_waits(struct watch *watch, uint64_t now_ms, void (*on_due)(st
     watch->checked_ms = now_ms;
 
     /* End the waits whose time is up, and then those whose data has changed. */
-    struct heap_node *first = heap_peek(&watch->deadlines);
-    while (first != NULL && first->key <= now_ms) {
-        end_wait(watch, CONTAINER_OF(first, struct exchange, deadline), on_due);
-        first = heap_peek(&watch->deadlines);
+    struct heap_node *earliest_deadline = heap_peek(&watch->deadlines);
+    while (earliest_deadline != NULL && earliest_deadline->key <= now_ms) {
+        end_wait(watch, CONTAINER_OF(earliest_deadline, struct exchange, deadline), on_due);
+        earliest_deadline = heap_peek(&watch->deadlines);
     }
     for (struct exchange *ex = first_due(watch); ex != NULL; ex = first_due(watch))
         end_wait(watch, ex, on_due);

@@ -17,12 +17,12 @@ struct watch {
     /* version of the access tokens at the last watch_end_due_waits; if it changes, the readers' tokens are checked
      * again */
     unsigned tokens_version;
-    uint64_t checked_ms; /* when watch_end_due_waits last checked the deadlines and `due` */
-    atomic_bool has_due; /* `due` may have readers; can be read without the lock */
-    struct mutex lock;   /* protects the following, and due_link of the readers */
-    struct map *topics;  /* owned; a topic (watch.c) holds the readers that wait for one channel or one slot */
-    struct list *slots;  /* owned; one list per slot, with the topics of that slot and of its channels */
-    struct list due;     /* readers to resume in the next watch_end_due_waits */
+    uint64_t checked_ms;         /* when watch_end_due_waits last checked the deadlines and `due` */
+    atomic_bool has_due;         /* `due` may have readers; can be read without the lock */
+    struct mutex lock;           /* protects the following, and due_link of the readers */
+    struct map *topics;          /* owned; a topic (watch.c) holds the readers that wait for one channel or one slot */
+    struct list *topics_by_slot; /* owned; for each slot, its own topic and those of its channels */
+    struct list due;             /* readers to resume in the next watch_end_due_waits */
 };
 
 /* Sets up the watch of one event loop, without readers. */

@@ -70,12 +70,12 @@ static struct list *wait_for_first(struct worker_pool *pool)
         /* The queue is empty, or too many handlers are runnable. A new request is signalled, but nothing signals that a
          * handler has begun to wait for the disk. So in the second case, one thread checks again every POLL_MS. The
          * others sleep until they are signalled. */
-        if (first == NULL || pool->is_polled) {
+        if (first == NULL || pool->has_polling_thread) {
             cond_wait(&pool->changed, &pool->lock);
         } else {
-            pool->is_polled = true;
+            pool->has_polling_thread = true;
             cond_wait_for(&pool->changed, &pool->lock, POLL_MS);
-            pool->is_polled = false;
+            pool->has_polling_thread = false;
         }
     }
 }
@@ -95,10 +95,10 @@ static struct exchange *take_next_request(struct worker_pool *pool, uint32_t thr
     }
 
     /* This thread no longer watches the queue. If requests remain, wake another thread to take over, unless one already
-     * checks the queue periodically (is_polled). If the pool stops and the queue is empty, wake another thread so that
+     * checks the queue periodically. If the pool stops and the queue is empty, wake another thread so that
      * it ends too. */
     bool has_requests = !list_is_empty(&pool->requests);
-    bool needs_thread = has_requests && !pool->is_polled;
+    bool needs_thread = has_requests && !pool->has_polling_thread;
     bool is_finished = !has_requests && pool->must_end;
     if (needs_thread || is_finished)
         cond_signal(&pool->changed);
@@ -111,13 +111,13 @@ static void thread_main(void *arg)
 {
     struct worker_pool *pool = arg;
     struct exchange *ex;
-    uint32_t number = atomic_fetch_add(&pool->started_count, 1);
-    int id = thread_id();
+    uint32_t thread_index = atomic_fetch_add(&pool->started_count, 1);
+    int kernel_thread_id = thread_id();
 
     /* When this thread wakes up, it must not take the processor from an event loop, which serves short requests. */
     thread_never_preempt();
-    while ((ex = take_next_request(pool, number, id)) != NULL)
-        pool->run(ex, number);
+    while ((ex = take_next_request(pool, thread_index, kernel_thread_id)) != NULL)
+        pool->run(ex, thread_index);
 }
 
 void worker_init(struct worker_pool *pool, worker_function *run, uint32_t runnable_max)
@@ -171,18 +171,18 @@ void worker_push(struct worker_pool *pool, struct exchange *ex)
 
     /* Small requests go first, so ex moves forward from the end of the queue, past each request that it may
      * overtake. */
-    struct list *before = pool->requests.previous;
-    while (before != &pool->requests && may_overtake(ex, request_at(before)))
-        before = before->previous;
+    struct list *predecessor = pool->requests.previous;
+    while (predecessor != &pool->requests && may_overtake(ex, request_at(predecessor)))
+        predecessor = predecessor->previous;
 
-    /* Insert ex after `before`: list_append inserts in front of its first argument. */
-    list_append(before->next, &ex->wake_link);
+    /* Insert ex after predecessor: list_append inserts in front of its first argument. */
+    list_append(predecessor->next, &ex->wake_link);
 
     cond_signal(&pool->changed);
     mutex_unlock(&pool->lock);
 }
 
-void worker_take_late(struct worker_pool *pool, uint64_t late_ms, struct list *ret)
+void worker_remove_overdue(struct worker_pool *pool, uint64_t max_wait_ms, struct list *ret)
 {
     list_init(ret);
     mutex_lock(&pool->lock);
@@ -193,7 +193,7 @@ void worker_take_late(struct worker_pool *pool, uint64_t late_ms, struct list *r
         /* A 503 promises that nothing was done, so skip a request that may have changed data. Skip a stream too: it has
          * already sent its status. In this queue, only streams have another stage than REQUEST_ON_WORKER. */
         bool is_stream = ex->stage != REQUEST_ON_WORKER;
-        if (!is_stream && !ex->has_written && now_ms >= ex->worker_since_ms + late_ms) {
+        if (!is_stream && !ex->has_written && now_ms >= ex->worker_since_ms + max_wait_ms) {
             list_remove(item);
             list_append(ret, item);
         }

@@ -33,7 +33,7 @@ struct worker_pool {
     struct cond changed; /* signalled when requests or must_end change */
     struct list requests;
     bool must_end;
-    bool is_polled; /* a thread will soon check again whether the first request may begin */
+    bool has_polling_thread; /* a thread will soon check again whether the first request may begin */
     struct worker_turn turns[WORKER_THREADS_MAX];
     uint32_t runnable_max;
     worker_function *run;
@@ -51,8 +51,9 @@ void worker_stop(struct worker_pool *pool);
 /* Queues the request for pool->run. The caller must not use ex until the pool returns it to its event loop.
  * Thread: any */
 void worker_push(struct worker_pool *pool, struct exchange *ex);
-/* Moves the requests that have waited for at least late_ms to the list *ret, so that the caller can refuse them with
- * 503. Streams, and requests that may have changed data, stay queued. The list is linked by wake_link. Thread: any */
-void worker_take_late(struct worker_pool *pool, uint64_t late_ms, struct list *ret);
+/* Moves the requests that have waited for at least max_wait_ms to the list *ret, so that the caller can refuse them
+ * with 503. Streams, and requests that may have changed data, stay queued. The list is linked by wake_link. Thread:
+ * any */
+void worker_remove_overdue(struct worker_pool *pool, uint64_t max_wait_ms, struct list *ret);
 
 #endif

@@ -108,7 +108,8 @@ static enum err set_channel(struct request *req, uint64_t type, struct bytes uid
     return access_check_channel(req, req->channel, why);
 }
 
-enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_member, struct why *why)
+enum err wukong_read_body_channel(struct request *req, const struct jvalue *object, const char *uid_member,
+                                  struct why *why)
 {
     uint64_t type = 0;
     struct bytes uid = BYTES_NONE, id = BYTES_NONE;
@@ -124,7 +125,7 @@ enum err wukong_channel(struct request *req, const struct jvalue *object, const 
     return err == OK ? set_channel(req, type, uid, id, why) : err;
 }
 
-enum err wukong_channel_of_query(struct request *req, struct why *why)
+enum err wukong_read_query_channel(struct request *req, struct why *why)
 {
     uint64_t type = 0;
     struct bytes uid = BYTES_NONE, id = BYTES_NONE;

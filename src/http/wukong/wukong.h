@@ -24,11 +24,11 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
  * access. The member uid_member names the acting user, such as "from_uid": the id of a conversation of two users
  * depends on it.
  * Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
-MUST_USE enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_member,
-                                 struct why *why);
+MUST_USE enum err wukong_read_body_channel(struct request *req, const struct jvalue *object, const char *uid_member,
+                                           struct why *why);
 /* Sets req->channel and req->slot from the query parameters channel_id, channel_type and login_uid, and checks the
- * client's access. Errors: as for wukong_channel */
-MUST_USE enum err wukong_channel_of_query(struct request *req, struct why *why);
+ * client's access. Errors: as for wukong_read_body_channel */
+MUST_USE enum err wukong_read_query_channel(struct request *req, struct why *why);
 
 /* Appends a message of req->channel to the reply, as a JSON object in WuKongIM's format. */
 void wukong_write_message(struct request *req, const struct msg_message *message);

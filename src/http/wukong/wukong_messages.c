@@ -6,8 +6,8 @@
  * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
  * A sync is WuKongIM's request for a page of messages. The preview of a delete is a read that finds the ranges which
  * it would delete. A forgotten channel is an empty one that was removed together with its name. An undo is a restore
- * that takes back chosen deletes. The id of a conversation of two users depends on the acting user, so wukong_channel
- * is told which JSON member names that user. */
+ * that takes back chosen deletes. The id of a conversation of two users depends on the acting user, so
+ * wukong_read_body_channel is told which JSON member names that user. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -31,7 +31,7 @@ static void start_read(struct request *req, request_handler *next)
 
 /* ---- POST /message/send ---------------------------------------------------------------------------- */
 /* Reads the flags of the optional member `header` into message->header. */
-static enum err read_header(const struct jvalue *object, struct message_body *message, struct why *why)
+static enum err read_header_flags(const struct jvalue *object, struct message_body *message, struct why *why)
 {
     static const char *const names[] = {
         [WUKONG_NO_PERSIST] = "no_persist", [WUKONG_RED_DOT] = "red_dot", [WUKONG_SYNC_ONCE] = "sync_once"};
@@ -99,9 +99,9 @@ static enum err read_message(struct request *req, struct message_body *message, 
     uint64_t expire = 0, setting = 0;
     enum err err = wukong_parse(req, &object, why);
     if (err == OK)
-        err = wukong_channel(req, object, "from_uid", why);
+        err = wukong_read_body_channel(req, object, "from_uid", why);
     if (err == OK)
-        err = read_header(object, message, why);
+        err = read_header_flags(object, message, why);
     if (err == OK)
         err = check_is_for_all_readers(object, message, why);
     if (err == OK)
@@ -182,7 +182,7 @@ enum { PULL_DOWN, PULL_UP }; /* pull_mode: towards older or towards newer messag
 
 struct sync_state {
     uint64_t start_seq, end_seq; /* as in the request */
-    bool is_up, is_empty;        /* is_up: pull_mode is PULL_UP. is_empty: the bounds leave no seq to read */
+    bool pulls_up, has_empty_range;
     struct msg_page_query query;
 };
 
@@ -216,8 +216,8 @@ static void reply_after_sync_read(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    /* If the client's bounds enclose no seq (is_empty), no page was requested, and `answer` stays an empty page. */
-    enum err err = state->is_empty ? OK : request_answer(req, &req->call, /* query */ 0, &answer, &why);
+    /* If the client's bounds enclose no seq, no page was requested, and `answer` stays an empty page. */
+    enum err err = state->has_empty_range ? OK : request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -225,7 +225,7 @@ static void reply_after_sync_read(struct request *req)
 
     struct msg_page page = answer.page;
     /* A header tells the client how recent the data is, as an index in the slot's log. */
-    reply_set_applied_header(req, state->is_empty ? req->call.applied_index : page.applied_index);
+    reply_set_applied_header(req, state->has_empty_range ? req->call.applied_index : page.applied_index);
     reply_sync(req, state->start_seq, state->end_seq, page.more, page.messages, page.messages_count,
                state->query.descending);
 }
@@ -235,21 +235,21 @@ static void reply_after_sync_read(struct request *req)
  *   up, start 5, end 8     the seqs 5, 6, 7
  *   down, start 8, end 5   the seqs 8, 7, 6
  *   start 0, end 0         the newest messages, in either mode */
-static void set_window(struct sync_state *state)
+static void set_query_range(struct sync_state *state)
 {
     struct msg_page_query *query = &state->query;
     uint64_t start = state->start_seq, end = state->end_seq;
     if (start == 0 && end == 0) {
         query->newest = true;
-    } else if (state->is_up) {
+    } else if (state->pulls_up) {
         query->from_seq = start == 0 ? 1 : start;
         query->to_seq = end == 0 ? 0 : end - 1;
-        state->is_empty = end != 0 && query->from_seq > query->to_seq;
+        state->has_empty_range = end != 0 && query->from_seq > query->to_seq;
     } else {
         query->descending = true;
         query->from_seq = end + 1;
         query->to_seq = start;
-        state->is_empty = start != 0 && query->from_seq > query->to_seq;
+        state->has_empty_range = start != 0 && query->from_seq > query->to_seq;
     }
 }
 
@@ -262,7 +262,7 @@ void wukong_sync_run(struct request *req)
     uint64_t limit = 0, mode = 0;
     enum err err = wukong_parse(req, &object, &why);
     if (err == OK)
-        err = wukong_channel(req, object, "login_uid", &why);
+        err = wukong_read_body_channel(req, object, "login_uid", &why);
     if (err == OK)
         err = json_fields_number(object, "start_message_seq", 0, HTTP_MAX_INTEGER - 1, &state->start_seq,
                                  /* ret_has */ NULL, &why);
@@ -279,16 +279,16 @@ void wukong_sync_run(struct request *req)
     }
 
     /* Build the query. "Up" pages towards newer messages, and "down" towards older ones. */
-    state->is_up = mode == PULL_UP;
+    state->pulls_up = mode == PULL_UP;
     state->query.channel = req->channel;
     if (limit == 0)
         limit = WUKONG_DEFAULT_LIMIT;
     state->query.limit = (uint32_t)MIN(limit, WUKONG_MAX_LIMIT);
-    set_window(state);
+    set_query_range(state);
 
-    /* Add the query to the read, unless set_window found that the bounds enclose no seq. The read starts in either
+    /* Add the query to the read, unless set_query_range found that the bounds enclose no seq. The read starts in either
      * case, because the reply reports how far the slot's log is applied. */
-    if (!state->is_empty)
+    if (!state->has_empty_range)
         request_ask(req, MSG_QUERY_PAGE)->page = state->query;
     start_read(req, reply_after_sync_read);
 }
@@ -318,7 +318,7 @@ static void reply_max_seq(struct request *req)
 void wukong_max_seq_run(struct request *req)
 {
     struct why why = {.err = OK};
-    enum err err = wukong_channel_of_query(req, &why);
+    enum err err = wukong_read_query_channel(req, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -445,7 +445,7 @@ void wukong_delete_range_run(struct request *req)
     struct range_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     enum err err = wukong_parse(req, &object, &why);
     if (err == OK)
-        err = wukong_channel(req, object, "login_uid", &why);
+        err = wukong_read_body_channel(req, object, "login_uid", &why);
 
     /* The record of the delete names the user login_uid as the one who asked for it. */
     if (err == OK)

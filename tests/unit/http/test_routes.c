@@ -64,7 +64,7 @@ END_TEST
 START_TEST(finds_methods)
 {
     const struct route *route = find("/v1/channels/2/a/messages");
-    ck_assert_str_eq(routes_allow(route, &arena), "POST, GET, HEAD, DELETE, OPTIONS");
+    ck_assert_str_eq(routes_allowed_methods(route, &arena), "POST, GET, HEAD, DELETE, OPTIONS");
     ck_assert_str_eq(routes_find_method(route, "DELETE")->name, "delete_range");
     ck_assert_ptr_null(routes_find_method(route, "PATCH"));
     ck_assert_ptr_null(routes_find_method(route, "get"));
