@@ -63,8 +63,8 @@ static void stop_and_free(struct http *http)
     worker_stop(&http->cpu_workers);
     worker_stop(&http->read_threads);
 
-    /* While is_full is set, closing a connection wakes the first loop, so that it accepts again. Clear it now, or the
-     * other loops would use the mailbox of the first one after it was closed. */
+    /* loop_close closes the loop's connections. If a listener has is_full set, closing a connection can wake the first
+     * loop through its mailbox. But the first loop and its mailbox are closed first, so clear the flags beforehand. */
     for (int i = 0; i < LISTENERS; i++)
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -211,7 +211,8 @@ void http_tune(struct http *http, const struct http_options *options)
     options_assert(options);
     atomic_store(&http->shared.connection_limit, listen_raise_file_limit(options->max_connections));
 
-    /* CONFIG_TUNE copies each reloadable option from `from` to `to`. */
+    /* CONFIG_TABLE lists all options, and applies its second argument to those of the HTTP server. For each reloadable
+     * one, CONFIG_TUNE copies the value. It uses the variables `from` and `to` by name. */
     struct http_options *to = &http->shared.options;
     const struct http_options *from = options;
     CONFIG_TABLE(CONFIG_SKIP, CONFIG_TUNE, CONFIG_SKIP)
@@ -262,8 +263,8 @@ static void pause_ms(unsigned ms)
     nanosleep(&time, NULL);
 }
 
-/* Only the wait for clients is limited by timeout_ms. stop_and_free also waits for all calls, but the node ends each
- * of them by its deadline. */
+/* This can take longer than timeout_ms, which limits only the wait for clients. stop_and_free joins the event loops,
+ * and a loop ends only after the node has ended all its calls. Each call has a deadline of its own. */
 void http_stop(struct http *http, uint32_t timeout_ms)
 {
     if (http == NULL)

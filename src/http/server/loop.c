@@ -49,8 +49,9 @@ static void continue_after_worker(struct exchange *ex)
     /* The connection's deadline was paused meanwhile. */
     connection_set_deadline(ex, connection_of(ex)->paused_timeout_ms);
 
-    /* If a handler has asked for a wait, the connection stays suspended. A stream starts its waits itself, once it is
-     * resumed. */
+    /* If a handler has asked for a wait, start that wait; the connection stays suspended. A stream (stage
+     * REQUEST_REPLIED) is always resumed: MHD then calls read_stream, which sends the part or starts the stream's
+     * wait. */
     bool has_run_handler = ex->stage == REQUEST_ON_WORKER;
     if (has_run_handler && ex->waits)
         suspend_wait(ex);
@@ -74,7 +75,7 @@ static void handle_mail(struct loop *loop)
         struct exchange *ex = CONTAINER_OF(item, struct exchange, mail);
         if (item->kind == MAIL_WORKED)
             continue_after_worker(ex);
-        else
+        else /* the node has ended all operations that the request waited for */
             suspend_resume(ex);
     }
 }
@@ -124,8 +125,9 @@ static void wait_for_work(struct loop *loop)
     if (loop->next_trim_ms != 0 && (next_ms == 0 || loop->next_trim_ms < next_ms))
         next_ms = loop->next_trim_ms;
 
-    /* At shutdown, the loop waits until other threads have returned all its requests. Poll for that: a thread counts a
-     * request as returned only after it has woken the loop, so no wake-up follows the last count. */
+    /* At shutdown, the loop can end only when other threads have returned all its requests. Such a thread first wakes
+     * the loop, and then decrements its count of outstanding requests. The loop could see the old count and sleep on
+     * with no one left to wake it, so it sleeps only briefly. */
     if (atomic_load(&loop->http->must_end))
         next_ms = loop->now_ms + END_POLL_MS;
     if (loop == &loop->http->loops[0]) /* the loop that accepts connections */
@@ -239,8 +241,8 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
     if (err != OK)
         return err;
 
-    /* The mailbox's descriptor is never read, so it must be edge-triggered. hangups_fd does not wake the loop:
-     * connection.c polls it. */
+    /* Other threads wake the loop by writing to the mailbox's descriptor. No one reads it, so it stays readable, and
+     * must be edge-triggered. hangups_fd is not added: connection.c checks it periodically. */
     if (!add_source(loop, SOURCE_OTHER_DAEMONS, loop->daemons_fd, EPOLLIN) ||
         !add_source(loop, SOURCE_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
         return why_set(why, ERR_IO, "cannot watch an event descriptor: %s", strerror(errno));
@@ -261,8 +263,8 @@ void loop_close(struct loop *loop)
 
     daemons_stop(loop);
 
-    /* Free the connections that were passed to MHD, but that MHD never started to serve. daemons_stop has freed their
-     * daemons, so clear that pointer first. */
+    /* Free the connections that were passed to MHD, but that MHD never started to serve. Their sockets belong to MHD.
+     * Clear `daemon`, or connection_free_unserved would decrement a counter in a daemon that was just freed. */
     while (!list_is_empty(&loop->opening)) {
         struct accepted *accepted = CONTAINER_OF(loop->opening.next, struct accepted, link);
         list_remove(&accepted->link);

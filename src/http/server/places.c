@@ -16,7 +16,8 @@ static uint32_t client_limit(struct http *http, int listener)
     return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.connection_limit);
 }
 
-/* Returns how many clients' places one address may have. */
+/* Returns how many clients' places one address may have: a fixed share of all places, or
+ * `http.max_connections_per_address` if that is set (not 0) and lower. */
 static uint32_t address_limit(struct http *http)
 {
     uint32_t option = HTTP_TUNED(&http->shared, max_connections_per_address);

@@ -28,6 +28,7 @@ bool request_is_always_served(const struct request *req)
 
 bool request_is_health_check(const struct request *req)
 {
+    /* /readyz?maintenance=1 does not count: it waits for a check that the node could restart. */
     return request_is_always_served(req) && !query_has(&req->query, "maintenance");
 }
 
@@ -136,8 +137,8 @@ static ssize_t read_reply(void *cls, uint64_t offset, char *to, size_t max)
     return copy_to_library(ex, to, max);
 }
 
-/* Makes a stream wait for HTTP_MEMORY_PAUSE_MS. A stream can wait only for calls or for changes, so this is a wait for
- * changes in no channel. */
+/* Makes a stream wait for HTTP_MEMORY_PAUSE_MS, so that other requests can free memory. Streams have no plain sleep, so
+ * this waits for changes in an empty list of channels until the wait times out. */
 static void pause_for_memory(struct request *req)
 {
     /* The wait clears calls_count. Restore it, because the stream has not taken the results of its calls yet. */
@@ -158,8 +159,9 @@ enum stream_next response_write_part(struct exchange *ex)
     if (access_check_again(&ex->req, &why) != OK)
         return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
 
-    /* All requests share a memory budget. Write the part if any of it is left, which a request for 0 bytes tests.
-     * Otherwise try again after a pause. At shutdown, always run the callback, so that it can end the stream. */
+    /* All requests share a memory budget. With 0 bytes, inflight_raise_to reserves nothing, and only tests whether the
+     * budget is used up. If it is, try again after a pause. At shutdown, always run the callback, so that it can end
+     * the stream. */
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_raise_to(ex, 0, &why) == OK)
         ret = ex->stream_more(&ex->req);
@@ -187,6 +189,7 @@ static void suspend_until_next_turn(struct exchange *ex)
 /* Starts the wait that a stream has asked for: for calls, or for changes. The client has no deadline meanwhile. */
 static void suspend_stream(struct exchange *ex)
 {
+    /* Only a wait for changes has an end time. */
     bool waits_for_calls = ex->wake_ms == 0;
     assert(ex->waits && (waits_for_calls || ex->watches));
     connection_set_deadline(ex, 0);
@@ -223,7 +226,8 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
             return 0;
         }
 
-        /* Take the worker's part, or write one now. */
+        /* Write the next part now, unless a worker has written one. In that case only the worker's result is left to
+         * handle: any bytes of its part were copied before this loop was entered. */
         enum stream_next next = ex->has_part ? ex->part_next : response_write_part(ex);
         ex->has_part = false;
         switch (next) {
@@ -237,7 +241,8 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
             /* Otherwise it waits for a call or for new messages. */
             suspend_stream(ex);
             return 0;
-        case STREAM_ENDS: /* the client still has to read the last chunk */
+        case STREAM_ENDS:
+            /* The client still has to read the last chunk. If a wait has removed its deadline, this sets a new one. */
             connection_extend_deadline(ex, /* bytes */ 0, ex->req.http->options.reply_timeout_ms);
             return MHD_CONTENT_READER_END_OF_STREAM;
         case STREAM_BREAKS:
@@ -336,6 +341,6 @@ enum MHD_Result response_queue(struct exchange *ex)
      * a list would seem complete. */
     enum MHD_Result ret =
         has_all_headers ? MHD_queue_response(connection_of(ex)->handle, (unsigned)ex->req.status, response) : MHD_NO;
-    MHD_destroy_response(response);
+    MHD_destroy_response(response); /* the library keeps its own reference to a queued response */
     return ret;
 }

@@ -274,7 +274,7 @@ static const char *route_hint(const struct path *path)
 
 enum err request_find_route(struct request *req, const char *method, struct why *why)
 {
-    req->target = path_origin_form(req->target);
+    req->target = path_origin_form(req->target); /* strips "http://host:port", which a proxy may send */
     enum err err = path_parse(req->target, &req->arena, &req->path, why);
     if (err != OK)
         return err;
@@ -357,7 +357,7 @@ static enum err check_body_headers(struct request *req, struct why *why)
     const struct request_headers *headers = &req->headers;
     uint64_t max = HTTP_TUNED(req->http, max_body_bytes);
     uint8_t takes = req->route->takes;
-    if (!headers->has_transfer_encoding && headers->content_length == 0)
+    if (!headers->has_transfer_encoding && headers->content_length == 0) /* there is no body */
         return OK;
 
     if (takes == TAKES_NONE)
@@ -398,8 +398,9 @@ static enum err check_guard_headers(const struct request *req, struct why *why)
         return why_set(why, ERR_BAD_PARAMETER,
                        "'If-None-Match' is only for GET; to send only to a new channel, set 'expected_last_seq' to 0");
 
-    /* Repeating a PUT, or a POST that only reads (ROLE_READ), does no harm, so there the key can be ignored. Elsewhere
-     * the error suggests an alternative: one for routes that write messages (ROLE_WRITE), one for deletes. */
+    /* Repeating a PUT, or a POST that only reads (ROLE_READ), does no harm, so these ignore Idempotency-Key. On other
+     * routes, the error says how to retry safely without the key. Routes that write messages (ROLE_WRITE) get a hint
+     * about sends, and the rest get one about deletes. */
     bool is_repeatable = strcmp(route->method, "PUT") == 0 || (route->access & ROLE_READ) != 0;
     if (req->headers.idempotency_key != NULL && !route->takes_idempotency_key && !is_repeatable)
         return why_set(why, ERR_BAD_PARAMETER, "this route does not take 'Idempotency-Key'%s",

@@ -92,11 +92,12 @@ void suspend_for_calls(struct exchange *ex)
     struct loop *loop = loop_of(ex);
     struct mailbox_item *item = &ex->mail;
 
-    /* The queue is a singly linked list, and start_queue_tail points to its last link. The request's mailbox item is
-     * free to serve as the link until its calls have started. */
+    /* Append the request to the queue, a singly linked list. ex->mail can serve as the list item, because the request
+     * is not put into a mailbox before its calls have started. */
     item->next = NULL;
     *loop->start_queue_tail = item;
     loop->start_queue_tail = &item->next;
+    /* A full batch starts at once. loop_run starts the rest at the end of its iteration. */
     if (++loop->start_queue_count == HTTP_STARTED_TOGETHER)
         suspend_start_calls(loop);
 }
@@ -166,7 +167,8 @@ static void run_next_step(struct exchange *ex)
             response_indent(ex);
     }
 
-    /* Forget any query results that exchange_try_cache had prepared for this step. */
+    /* ex->answers holds query results that the event loop may have read in advance. They were valid only for this
+     * step. */
     ex->answers = NULL;
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);
@@ -191,7 +193,8 @@ static void refuse_overdue(struct request *req)
 {
     struct why why;
 
-    /* Free the results of the calls, as that handler would have. Those of READ calls are freed with the request. */
+    /* The request may have made calls before it was queued. The replaced handler would have freed their results, so do
+     * that here. The results of READ calls are freed with the request. */
     for (uint32_t i = 0; i < req->calls_count; i++)
         if (req->calls[i].kind != NODE_CALL_READ)
             node_call_free_result(&req->calls[i]);

@@ -98,7 +98,7 @@ static int get_key_id(gnutls_pubkey_t key, uint8_t ret_id[KEY_ID_BYTES])
 static enum err check_key_matches(struct pair *pair, const char *certificate_path, const char *key_path,
                                   struct why *why)
 {
-    /* The two ids begin different, so that they are equal only if GnuTLS has filled them in. */
+    /* Initialize the ids to different values, so that they cannot match unless GnuTLS has filled them in. */
     uint8_t id_in_certificate[KEY_ID_BYTES] = {0}, id_of_key[KEY_ID_BYTES] = {1};
     gnutls_pubkey_t public = NULL;
 

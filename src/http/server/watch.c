@@ -250,8 +250,8 @@ static struct exchange *first_due(struct watch *watch)
     return first == NULL ? NULL : CONTAINER_OF(first, struct exchange, due_link);
 }
 
-/* Returns when watch_end_due_waits next has work to do; 0: never. Checks keep a minimum distance, so that each
- * handles several readers. */
+/* Returns when watch_end_due_waits next has work to do, or 0 if no reader waits (each reader has a deadline). The time
+ * is at least a few milliseconds after the previous check, so that one check handles several readers. */
 static uint64_t next_check_ms(struct watch *watch)
 {
     const struct heap_node *earliest_deadline = heap_peek(&watch->deadlines);
@@ -293,7 +293,8 @@ void watch_end_due_waits(struct watch *watch, uint64_t now_ms, void (*on_due)(st
         return;
     watch->checked_ms = now_ms;
 
-    /* End the waits whose time is up, and then those whose data has changed. */
+    /* End the waits whose time is up, and then those whose data has changed. end_wait removes the reader from the heap
+     * and from the list `due`, so both loops advance. */
     struct heap_node *earliest_deadline = heap_peek(&watch->deadlines);
     while (earliest_deadline != NULL && earliest_deadline->key <= now_ms) {
         end_wait(watch, CONTAINER_OF(earliest_deadline, struct exchange, deadline), on_due);

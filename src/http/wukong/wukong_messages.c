@@ -123,7 +123,8 @@ static enum err read_message(struct request *req, struct message_body *message, 
     return err;
 }
 
-/* Runs when the command that appends the message has ended. */
+/* The second step of POST /message/send: replies with the id and seq of the new message, or with the error. Even if the
+ * call has succeeded, the message may have been refused, for example because its sender is blocked. */
 static void reply_after_send(struct request *req)
 {
     const struct message_body *message = req->state;
@@ -393,16 +394,16 @@ static void continue_after_preview(struct request *req)
         return;
     }
 
-    /* The preview sets `demand`, the seqs that the client wants gone, only if the channel is forgotten. Such a channel
-     * has nothing to delete now, but an undo could bring its messages back. So send a delete without ranges, which
-     * records the demand. An undo then leaves these seqs deleted. */
+    /* A forgotten channel has nothing to delete now, but an undo could bring its messages back. Only for such a
+     * channel, the preview sets `demand`: the seqs that the client wants deleted. Send a delete without ranges, which
+     * just records the demand, so that an undo leaves these seqs deleted. */
     if (preview.demand.last_seq != 0) {
         state->deletion.origin.demand = preview.demand;
         delete_parts_send(req, &state->deletion, reply_after_forgotten);
         return;
     }
-    /* A delete that would change nothing would not be `logged` in a delete record, or has no ranges. That happens, for
-     * example, if the whole range is after the last message. */
+    /* Reply at once if the delete would write no delete record, or has no range to delete. That happens, for example,
+     * if the whole range is after the last message. */
     if (!preview.logged || preview.ranges_count == 0) {
         reply_deleted(req, /* count */ 0, state->range.start, state->range.end);
         return;
@@ -413,8 +414,9 @@ static void continue_after_preview(struct request *req)
     delete_parts_send(req, &state->deletion, reply_after_delete);
 }
 
-/* Reads the first or last seq of a range to delete. The JSON member has two spellings, `name` and `alias`. One is
- * required; if both are present, they must be equal. The caller has set *ret to 0. */
+/* Reads the first or last seq of a range to delete. The JSON member has two spellings, `name` and `alias`. If both are
+ * present, they must be equal. *ret must be 0 on entry. A missing member leaves it 0, which is refused because seqs
+ * begin at 1. */
 static enum err read_bound(const struct jvalue *object, const char *name, const char *alias, uint64_t *ret,
                            struct why *why)
 {
