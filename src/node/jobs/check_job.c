@@ -49,7 +49,7 @@ struct check_job {
 struct check_jobs {
     struct check_job *job;       /* owned: the running job; NULL: none */
     atomic_bool must_poll_queue; /* a job may be queued: the loop must look in the table of jobs. Thread: any */
-    bool is_periodic;            /* the queued job is the periodic one */
+    bool is_queued_job_periodic; /* false if a client has queued it */
     bool has_work;               /* the running job may have something to do */
     uint64_t interval_ms;        /* the value of check_interval_ms that earliest_job_ms was computed from */
     uint64_t earliest_job_ms;    /* no periodic job begins before this time */
@@ -145,7 +145,7 @@ static void process_result(struct node *node, struct check_job *job, struct slot
     free(checker->call.admin); /* the replicas' answers, if the call has succeeded */
     checker->has_slot = false;
     job->done_count++;
-    jobs_report(node->job_table, job->id, job->done_count);
+    jobs_set_progress(node->job_table, job->id, job->done_count);
 }
 
 /* ---- the job --------------------------------------------------------------------------------- */
@@ -168,7 +168,7 @@ static bool assign_next_slot(struct node *node, struct check_job *job, struct sl
          * others count as done for its progress. */
         if (job->is_periodic && !leads_slot_unchecked_for(&node->groups[slot], node->options.check_interval_ms / 2)) {
             job->done_count++;
-            jobs_report(node->job_table, job->id, job->done_count);
+            jobs_set_progress(node->job_table, job->id, job->done_count);
             continue;
         }
 
@@ -225,7 +225,7 @@ static bool continue_job(struct node *node, struct check_job *job, bool is_cance
 
 /* Starts the check that is queued in the table of jobs, if there is one. A job with a negative slot checks all
  * slots. */
-static void start_queued(struct node *node)
+static void start_queued_job(struct node *node)
 {
     struct check_jobs *checks = node->check_jobs;
     char id[NODE_JOB_ID_BYTES];
@@ -233,10 +233,10 @@ static void start_queued(struct node *node)
     if (!atomic_exchange(&checks->must_poll_queue, false))
         return;
 
-    /* queue_periodic sets checks->is_periodic to mark the queued job as its own. Clear the mark even if that job was
+    /* queue_periodic sets checks->is_queued_job_periodic to mark the queued job as its own. Clear the mark even if that job was
      * cancelled and does not begin. Otherwise a client's next job would be taken for a periodic one. */
-    bool is_periodic = checks->is_periodic;
-    checks->is_periodic = false;
+    bool is_periodic = checks->is_queued_job_periodic;
+    checks->is_queued_job_periodic = false;
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
         return;
 
@@ -256,7 +256,7 @@ void check_job_turn(struct node *node)
 {
     struct check_jobs *checks = node->check_jobs;
     if (checks->job == NULL)
-        start_queued(node);
+        start_queued_job(node);
 
     /* has_work is set when the job starts, when a call ends, and once a second for retries. */
     struct check_job *job = checks->job;
@@ -292,11 +292,11 @@ static void queue_periodic(struct node *node)
     if (interval_ms == 0) /* periodic checks are turned off */
         return;
 
-    /* Slots become due at different times, but periodic jobs stay at least pause_ms apart: earliest_job_ms is the
-     * earliest time for the next one. The first job waits for pause_ms too. */
-    uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
+    /* Slots become due at different times, but periodic jobs stay at least min_gap_ms apart: earliest_job_ms is the
+     * earliest time for the next one. The first job waits for min_gap_ms too. */
+    uint64_t min_gap_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
     if (checks->earliest_job_ms == 0)
-        checks->earliest_job_ms = node->now_ms + pause_ms;
+        checks->earliest_job_ms = node->now_ms + min_gap_ms;
     if (node->now_ms < checks->earliest_job_ms)
         return;
 
@@ -310,13 +310,13 @@ static void queue_periodic(struct node *node)
     if (!has_due_slot)
         return;
 
-    checks->earliest_job_ms = node->now_ms + pause_ms;
+    checks->earliest_job_ms = node->now_ms + min_gap_ms;
     char id[NODE_JOB_ID_BYTES];
-    /* This fails if another check is queued or running. The next attempt is then made after pause_ms. */
+    /* This fails if another check is queued or running. The next attempt is then made after min_gap_ms. */
     enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, /* all slots */ JOBS_NO_SLOT,
                             /* total */ node->groups_count, node_time_ms(node), id, /* why */ NULL);
     if (err == OK) {
-        checks->is_periodic = true;
+        checks->is_queued_job_periodic = true;
         atomic_store(&checks->must_poll_queue, true);
     }
 }

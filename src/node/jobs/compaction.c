@@ -21,7 +21,8 @@ struct compaction {
 
     bool is_running;
     char job_id[NODE_JOB_ID_BYTES];
-    int first, current, end; /* enum store_family: the job covers [first, end), and has reached `current` */
+    /* enum store_family: the job covers [first_family, end_family), and has reached current_family */
+    int first_family, current_family, end_family;
 
     bool is_in_background; /* the background thread owns the fields below */
     struct node_background_job work;
@@ -43,16 +44,16 @@ void compaction_free(struct compaction *compaction)
 }
 
 /* Compacts the current family, and then measures its size. Thread: background */
-static void family_run(struct node_background_job *work)
+static void compact_family_run(struct node_background_job *work)
 {
     struct compaction *compaction = work->node->compaction;
     struct store *store = work->node->store;
-    enum store_family family = (enum store_family)compaction->current;
+    enum store_family family = (enum store_family)compaction->current_family;
     compaction->err = OK;
 
     /* Measure all "before" sizes at the start of the job, because compacting one family can change the sizes of the
      * others. The sizes count only files, so first flush the rows that are still in memory. */
-    if (compaction->current == compaction->first) {
+    if (compaction->current_family == compaction->first_family) {
         compaction->err = store_flush(store, &compaction->why);
         for (int i = 0; i < STORE_FAMILIES; i++)
             compaction->before_bytes[i] = store_family_bytes(store, (enum store_family)i);
@@ -71,7 +72,7 @@ static void end_job(struct node *node, enum node_job_state state, const char *te
     compaction->is_running = false;
     jobs_end(node->job_table, compaction->job_id, state, text, node_time_ms(node));
     log_info("node", "compaction ended", "job=%s families=%d state=%s", compaction->job_id,
-             compaction->current - compaction->first, node_job_state_slug(state));
+             compaction->current_family - compaction->first_family, node_job_state_slug(state));
 }
 
 /* Starts to compact the current family, or ends the job if it is cancelled or complete. */
@@ -80,7 +81,7 @@ static void continue_job(struct node *node)
     struct compaction *compaction = node->compaction;
     if (jobs_is_cancelled(node->job_table, compaction->job_id)) {
         end_job(node, NODE_JOB_CANCELLED, NULL);
-    } else if (compaction->current == compaction->end) {
+    } else if (compaction->current_family == compaction->end_family) {
         end_job(node, NODE_JOB_DONE, NULL);
     } else {
         compaction->is_in_background = true;
@@ -88,9 +89,9 @@ static void continue_job(struct node *node)
     }
 }
 
-/* Called on the node's event loop after family_run. Reports the family's sizes and continues with the next family,
+/* Called on the node's event loop after compact_family_run. Reports the family's sizes and continues with the next family,
  * or ends the job if the compaction has failed. */
-static void family_done(struct node_background_job *work)
+static void compact_family_done(struct node_background_job *work)
 {
     struct node *node = work->node;
     struct compaction *compaction = node->compaction;
@@ -107,18 +108,19 @@ static void family_done(struct node_background_job *work)
     }
 
     struct node_job_item item = {.result = "ok",
-                                 .family = store_family_name((enum store_family)compaction->current),
-                                 .before_bytes = compaction->before_bytes[compaction->current],
+                                 .family = store_family_name((enum store_family)compaction->current_family),
+                                 .before_bytes = compaction->before_bytes[compaction->current_family],
                                  .after_bytes = compaction->after_bytes};
     jobs_add_item(node->job_table, compaction->job_id, &item);
 
-    compaction->current++;
-    jobs_report(node->job_table, compaction->job_id, (uint64_t)(compaction->current - compaction->first));
+    compaction->current_family++;
+    jobs_set_progress(node->job_table, compaction->job_id,
+                      (uint64_t)(compaction->current_family - compaction->first_family));
     continue_job(node);
 }
 
-/* Called instead of family_done if the node stops first. */
-static void family_forget(struct node_background_job *work)
+/* Called instead of compact_family_done if the node stops first. */
+static void compact_family_abandoned(struct node_background_job *work)
 {
     work->node->compaction->is_in_background = false;
 }
@@ -136,15 +138,16 @@ void compaction_turn(struct node *node)
     if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job_id, &target))
         return;
 
-    /* The job's target is the family to compact, or STORE_FAMILIES for all. The job compacts the families in [first,
-     * end). */
+    /* The job's target is the family to compact, or STORE_FAMILIES for all. */
     int family = (int)target;
     bool is_all = family == STORE_FAMILIES;
     compaction->is_running = true;
-    compaction->first = compaction->current = is_all ? 0 : family;
-    compaction->end = is_all ? STORE_FAMILIES : family + 1;
-    compaction->work = (struct node_background_job){
-        .lane = NODE_BACKGROUND_COMPACTION, .run = family_run, .done = family_done, .forget = family_forget};
+    compaction->first_family = compaction->current_family = is_all ? 0 : family;
+    compaction->end_family = is_all ? STORE_FAMILIES : family + 1;
+    compaction->work = (struct node_background_job){.lane = NODE_BACKGROUND_COMPACTION,
+                                                    .run = compact_family_run,
+                                                    .done = compact_family_done,
+                                                    .forget = compact_family_abandoned};
 
     log_info("node", "compaction started", "job=%s family=%s", compaction->job_id,
              is_all ? "all" : store_family_name((enum store_family)family));
@@ -175,15 +178,15 @@ static enum err find_family(const char *name, int *ret, struct why *why)
 
 enum err node_start_compaction(struct node *node, const char *family, char *ret_id, struct why *why)
 {
-    int wanted; /* an enum store_family, or STORE_FAMILIES for all */
-    enum err err = find_family(family, &wanted, why);
+    int target; /* an enum store_family, or STORE_FAMILIES for all */
+    enum err err = find_family(family, &target, why);
     if (err != OK)
         return err;
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_STOPPING, "%s", err_sentence(ERR_STOPPING));
 
-    uint64_t families_count = wanted == STORE_FAMILIES ? STORE_FAMILIES : 1;
-    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, wanted, families_count, node_time_ms(node), ret_id, why);
+    uint64_t families_count = target == STORE_FAMILIES ? STORE_FAMILIES : 1;
+    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, target, families_count, node_time_ms(node), ret_id, why);
     if (err == OK) {
         atomic_store(&node->compaction->may_be_queued, true);
         node->world.wake(node->world.arg); /* the event loop then calls compaction_turn */

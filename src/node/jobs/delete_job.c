@@ -72,7 +72,7 @@ struct left_behind {
 
 /* The progress of a job's current sweep. */
 struct sweep {
-    struct channel next; /* the next step begins here; its id is owned. Empty id: at the first channel */
+    struct channel next_channel; /* the next step begins here; its id is owned. Empty id: at the first channel */
     uint64_t next_seq;
     bool has_found;  /* some step has found messages or channels */
     bool has_damage; /* some step has skipped damaged rows */
@@ -87,15 +87,15 @@ struct running_job {
     struct interned *users; /* the from_uid of the selection; a reference, in delete_jobs_work.users */
     uint64_t operator_hash; /* of the name of its operator */
     bool wants_forget;      /* forget_channels of the selection */
-    raft_index log_index;   /* of its BEGIN */
+    raft_index begin_index; /* the log index of its BEGIN */
     uint64_t began_ms;
 
     struct sweep sweep;
     struct forget_plan *plan; /* FORGETTING: owned; NULL if all its commands are proposed, or while the task owns it */
     uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
 
-    uint64_t deletes, messages, last_index; /* after DELETING: the totals for its END */
-    struct left_behind held;                /* what its last sweeps have passed */
+    uint64_t deletes, messages, last_delete_index; /* after DELETING: the totals for its END */
+    struct left_behind held;                       /* what its last sweeps have passed */
 };
 
 /* The jobs of one slot, and the state of its steps. Valid while this node leads the slot. */
@@ -103,8 +103,8 @@ struct led_slot {
     struct list searching;          /* owned jobs that are DELETING or FORGETTING, oldest first */
     struct list clean;              /* owned jobs that are CLEAN or ENDING */
     raft_term listed_term;          /* the term in which this node last read the jobs from the store; 0: never */
-    bool must_list;                 /* the two lists may be stale although listed_term is current: read them again */
-    bool has_more_ends;             /* more jobs are ready to end, but ENDS_MAX was reached */
+    bool are_jobs_stale;            /* the two lists may be stale although listed_term is current: read them again */
+    bool has_deferred_ends;         /* more jobs are ready to end, but ENDS_MAX was reached */
     uint64_t last_operator_hash;    /* the operator_hash of the job that has made the last step */
     raft_index last_proposed_index; /* the index of the last command that a step has proposed */
     uint64_t proposed_ms;           /* and its time */
@@ -130,8 +130,8 @@ struct task {
 
     /* FIND_MESSAGES, FIND_CHANNELS */
     struct running_job *job;          /* NULL if the job has ended meanwhile. Thread: loop */
-    struct msg_selection_query query; /* its below_index is the job's log_index */
-    struct msg_delete_job stored;     /* the job's row */
+    struct msg_selection_query query; /* its below_index is the job's begin_index */
+    struct msg_delete_job stored_job; /* the job's row */
     struct msg_selected found;        /* FIND_MESSAGES; without the held channels */
     uint64_t held_messages;           /* FIND_MESSAGES: the selected messages in those */
     struct forget_plan *plan;         /* FIND_CHANNELS; owned */
@@ -140,9 +140,9 @@ struct task {
 struct delete_jobs_work {
     struct led_slot *slots; /* owned; one for each slot */
     slot_id next_slot;      /* the slot that is served next */
-    bool is_active;         /* some slot may have work; if false, the slots are checked again in the next second */
+    bool may_have_work;     /* some slot may have work; if false, the slots are checked again in the next second */
     /* Propose the ENDs that are due. Normally set once a second, so that many ENDs share one write of the log. */
-    bool is_time_to_end;
+    bool is_end_batch_due;
     struct task task;
     struct intern_pool users; /* every slot runs the same jobs, so they share the names */
 };
@@ -165,10 +165,10 @@ static struct bytes copy_of(struct bytes bytes)
     return bytes.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(bytes.data, bytes.len), bytes.len);
 }
 
-/* Returns a new job, which the caller adds to a list. log_index is that of its BEGIN. The names of its users are
+/* Returns a new job, which the caller adds to a list. begin_index is the log index of its BEGIN. The names of its users are
  * shared with the same job in the other slots. */
 static struct running_job *job_new(struct delete_jobs_work *work, struct bytes id, const struct selection *selection,
-                                   const struct delete_origin *origin, raft_index log_index, uint64_t began_ms)
+                                   const struct delete_origin *origin, raft_index begin_index, uint64_t began_ms)
 {
     struct running_job *job = alloc_zero(sizeof(*job));
     *job = (struct running_job){.state = JOB_DELETING,
@@ -176,7 +176,7 @@ static struct running_job *job_new(struct delete_jobs_work *work, struct bytes i
                                 .users = intern_add(&work->users, selection->from_uid),
                                 .operator_hash = hash128_of(origin->operator_name, 0).low,
                                 .wants_forget = selection->forget_channels,
-                                .log_index = log_index,
+                                .begin_index = begin_index,
                                 .began_ms = began_ms};
     return job;
 }
@@ -197,7 +197,7 @@ static void job_free(struct delete_jobs_work *work, struct running_job *job)
     list_remove(&job->link);
     free((void *)job->id.data);
     intern_drop(&work->users, job->users); /* jobs share one copy of the same names */
-    free((void *)job->sweep.next.id.data);
+    free((void *)job->sweep.next_channel.id.data);
     plan_free(&job->plan);
     free(job);
 }
@@ -207,7 +207,7 @@ static void free_jobs_through_index(struct delete_jobs_work *work, struct list *
 {
     for (struct list *at = jobs->next, *next; at != jobs; at = next) {
         next = at->next;
-        if (job_at(at)->log_index <= through)
+        if (job_at(at)->begin_index <= through)
             job_free(work, job_at(at));
     }
 }
@@ -228,13 +228,13 @@ static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, s
 /* Ends a step. With has_more, the next step begins at the channel `next` and its message next_seq. Otherwise the sweep
  * ends, and is reset for the next one. Returns true if the job needs no further sweep in its state: this one has ended,
  * has found no work, and has skipped no damaged row. */
-static bool end_step(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
+static bool advance_sweep(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
 {
     bool is_finished = !has_more && !sweep->has_found && !sweep->has_damage;
 
-    free((void *)sweep->next.id.data);
+    free((void *)sweep->next_channel.id.data);
     if (has_more) {
-        sweep->next = (struct channel){next.type, copy_of(next.id)};
+        sweep->next_channel = (struct channel){next.type, copy_of(next.id)};
         sweep->next_seq = next_seq;
     } else {
         *sweep = (struct sweep){0};
@@ -313,7 +313,7 @@ static void list_jobs_done(struct group *group, struct task *task)
     }
 }
 
-/* Reads the job into task->stored, and copies its selection to task->query. Every step does this first, because only
+/* Reads the job into task->stored_job, and copies its selection to task->query. Every step does this first, because only
  * the store has the whole selection. With wants_totals, also counts what the job has deleted so far.
  *
  * Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
@@ -322,16 +322,16 @@ static enum err read_job(const struct group *group, struct task *task, bool want
     /* A job is stored under the log index of its BEGIN. start_step has put that index in the query. */
     raft_index begin_index = task->query.below_index;
     enum err err = msg_get_running_job(group->node->msg, task->slot, begin_index, wants_totals, &task->arena,
-                                       &task->stored, &task->why);
+                                       &task->stored_job, &task->why);
     if (err != OK)
         return err;
 
-    task->query.selection = task->stored.selection;
+    task->query.selection = task->stored_job.selection;
 
     /* Complete the *origin*, which the step copies into each of its commands. It records who has asked for the
      * delete, in which request (here: the job's id), and whether to erase. */
-    task->stored.origin.request_id = task->stored.job;
-    task->stored.origin.erases = task->stored.erases;
+    task->stored_job.origin.request_id = task->stored_job.job;
+    task->stored_job.origin.erases = task->stored_job.erases;
     return OK;
 }
 
@@ -406,17 +406,17 @@ static void propose_deletes(struct group *group, const struct task *task)
     /* If the job erases, its END normally starts the purge. But the END is far off if the job must first forget
      * channels, or wait for the repair of damaged rows. In those cases the sweep's last DELETE gets the flag
      * COMMAND_ERASE, which starts a purge too. */
-    bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
+    bool purges_after_sweep = task->stored_job.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
         assert(!channel->is_held);
-        bool is_last = !found->more && i + 1 == found->channels_count;
+        bool is_last_of_sweep = !found->more && i + 1 == found->channels_count;
         struct command command = {.kind = COMMAND_DELETE,
-                                  .flags = purges_now && is_last ? COMMAND_ERASE : 0,
+                                  .flags = purges_after_sweep && is_last_of_sweep ? COMMAND_ERASE : 0,
                                   .delete_ = {.channel = channel->channel,
                                               .ranges = channel->ranges,
                                               .ranges_count = channel->ranges_count,
-                                              .origin = task->stored.origin}};
+                                              .origin = task->stored_job.origin}};
         if (!propose(group, &command))
             break;
     }
@@ -429,7 +429,7 @@ static void find_messages_done(struct group *group, struct task *task)
     struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
     assert(job->state == JOB_DELETING);
-    assert(task->query.below_index == job->log_index); /* later messages are not the job's */
+    assert(task->query.below_index == job->begin_index); /* later messages are not the job's */
 
     if (found->has_damage)
         damage_found(group->node, group->slot);
@@ -447,13 +447,13 @@ static void find_messages_done(struct group *group, struct task *task)
     if (!found->more)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
-    /* end_step returns true if a whole sweep has found nothing left to delete. The task has then read from the store
+    /* advance_sweep returns true if a whole sweep has found nothing left to delete. The task has then read from the store
      * how much the job has deleted in total. Keep those numbers for the END command. */
-    bool is_all_deleted = end_step(&job->sweep, found->more, found->next, found->next_seq);
+    bool is_all_deleted = advance_sweep(&job->sweep, found->more, found->next, found->next_seq);
     if (is_all_deleted) {
-        job->deletes = task->stored.deletes;
-        job->messages = task->stored.messages;
-        job->last_index = task->stored.last_index; /* the log index of its last delete */
+        job->deletes = task->stored_job.deletes;
+        job->messages = task->stored_job.messages;
+        job->last_delete_index = task->stored_job.last_index;
         enter_next_state(group, job);
     }
 }
@@ -489,28 +489,28 @@ static enum err find_channels_run(const struct group *group, struct task *task)
 }
 
 /* Proposes this step's part of the FORGET commands in task->plan, which remove empty channels. Stops at the first
- * command that is refused. task->stored is the job as the store has it. */
+ * command that is refused. */
 static void propose_forgets(struct group *group, const struct task *task)
 {
     const struct msg_forgets *forgets = &task->plan->forgets;
 
     for (uint32_t i = task->plan->step_start; i < task->plan->step_end; i++) {
         /* If the job erases, the last command of the sweep gets COMMAND_ERASE, which starts a purge. */
-        bool is_last = !forgets->more && i + 1 == forgets->count;
+        bool is_last_of_sweep = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
-                                  .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
+                                  .flags = task->stored_job.erases && is_last_of_sweep ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
 
         /* The command records who has asked for the job. */
-        command.forget.origin = task->stored.origin;
+        command.forget.origin = task->stored_job.origin;
 
         /* A *consumer* is a client that follows the channels with a given prefix, and must confirm their deletes. Once
          * the name is gone, any consumer might have followed this channel. So keep two facts that show which ones did
          * not. The name began with token_prefix, to which the operator's access token is limited; that is kept unless
          * it is the whole name. And foreign_consumers follow none of the job's channels. */
-        if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
-            command.forget.token_prefix = task->stored.selection.token_prefix;
-        command.forget.foreign_consumers = task->stored.selection.foreign_consumers;
+        if (command_may_keep_prefix(command.forget.channel, task->stored_job.selection.token_prefix))
+            command.forget.token_prefix = task->stored_job.selection.token_prefix;
+        command.forget.foreign_consumers = task->stored_job.selection.foreign_consumers;
 
         /* The store replaces the channel's name by a keyed hash (store/forgotten.h). The key is random but must be
          * the same on all replicas, so the leader chooses it. Only the key of a slot's first FORGET is used. */
@@ -547,8 +547,8 @@ static void find_channels_done(struct group *group, struct task *task)
         return;
     }
 
-    /* end_step returns true if a whole sweep has found nothing left to forget. */
-    bool is_all_forgotten = end_step(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0);
+    /* advance_sweep returns true if a whole sweep has found nothing left to forget. */
+    bool is_all_forgotten = advance_sweep(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0);
     if (is_all_forgotten)
         enter_next_state(group, job);
 }
@@ -594,7 +594,7 @@ enum task_outcome {
  * changed while it ran. A task either lists all jobs of the slot, or searches for one job, task->job. */
 static enum task_outcome outcome_of(const struct group *group, const struct task *task)
 {
-    bool is_list = task->kind == TASK_LIST_JOBS;
+    bool is_listing = task->kind == TASK_LIST_JOBS;
 
     /* While the replica is being replaced or removed, the task may have read incomplete rows, whatever its error
      * says. */
@@ -607,7 +607,7 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
 
     /* A search begins by reading its job from the store. ERR_NOT_FOUND means that the job has ended, which is no
      * failure. */
-    bool is_job_gone = !is_list && task->err == ERR_NOT_FOUND;
+    bool is_job_gone = !is_listing && task->err == ERR_NOT_FOUND;
     if (task->err != OK && !is_job_gone)
         return TASK_FAILED;
 
@@ -615,7 +615,7 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
         return TASK_OLD_TERM;
 
     /* If the job was freed during the search, job_free has cleared task->job. */
-    if (!is_list && task->job == NULL)
+    if (!is_listing && task->job == NULL)
         return TASK_OBSOLETE;
     return is_job_gone ? TASK_JOB_GONE : TASK_USABLE;
 }
@@ -645,17 +645,17 @@ static void task_done(struct node_background_job *background)
         break;
     case TASK_SLOT_UNREADABLE:
         slot->retry_ms = node->now_ms + NODE_SECOND_MS;
-        slot->must_list = true;
+        slot->are_jobs_stale = true;
         break;
     case TASK_OLD_TERM:
-        slot->must_list = true;
+        slot->are_jobs_stale = true;
         break;
     case TASK_FAILED:
         node_fail(node, task->err, task->why.text);
         break;
     }
 
-    node->delete_jobs->is_active = true; /* the next turn may start another task */
+    node->delete_jobs->may_have_work = true; /* the next turn may start another task */
     task_clear(background);
 }
 
@@ -672,19 +672,19 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
 }
 
 /* Begins a step of the job: starts the background task that finds its next messages or channels, from where the
- * sweep has got to. The job covers only what was written before its BEGIN, at job->log_index. */
+ * sweep has got to. The job covers only what was written before its BEGIN, at job->begin_index. */
 static void start_step(struct group *group, struct task *task, struct running_job *job)
 {
     assert(group->applied >= led_slot_of(group)->last_proposed_index); /* else it would find the same messages again */
     assert(task->plan == NULL);
     /* Copy the channel id, because the job can be freed while the task runs. */
-    struct channel next = {job->sweep.next.type, arena_copy(&task->arena, job->sweep.next.id)};
+    struct channel next = {job->sweep.next_channel.type, arena_copy(&task->arena, job->sweep.next_channel.id)};
     task->query = (struct msg_selection_query){.slot = group->slot,
                                                .wants = MSG_SELECTED_RANGES,
                                                .skips_damaged = true,
                                                .rows_max = NODE_JOB_STEP_ROWS, /* to read */
                                                .limit = NODE_JOB_STEP_DELETES, /* messages to return */
-                                               .below_index = job->log_index,
+                                               .below_index = job->begin_index,
                                                .next = next,
                                                .next_seq = job->sweep.next_seq};
 
@@ -700,7 +700,7 @@ static void start_step(struct group *group, struct task *task, struct running_jo
 
 /* Whether this node may propose commands for the slot's jobs. A new leader may not know yet that a job has ended. So it
  * waits until it has applied an entry of its own term, and with it all earlier entries. */
-static bool may_work(const struct group *group)
+static bool may_propose(const struct group *group)
 {
     if (group->role != RAFT_LEADER || group->is_undecided)
         return false;
@@ -710,9 +710,9 @@ static bool may_work(const struct group *group)
 }
 
 /* Whether the slot's jobs must be read from the store: they were not read in this term, or may have changed unseen. */
-static bool needs_list(const struct group *group)
+static bool must_list_jobs(const struct group *group)
 {
-    return led_slot_of(group)->must_list || led_slot_of(group)->listed_term != group->term;
+    return led_slot_of(group)->are_jobs_stale || led_slot_of(group)->listed_term != group->term;
 }
 
 /* Whether two lists of users (selection.from_uid) have a name in common. Both are sorted. */
@@ -752,7 +752,7 @@ static enum err propose_end(struct group *group, const struct running_job *job)
                                              .job = job->id,
                                              .deletes = job->deletes,
                                              .messages = job->messages,
-                                             .last_index = job->last_index,
+                                             .last_index = job->last_delete_index,
                                              .held_messages = job->held.messages}};
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
@@ -765,17 +765,17 @@ static void end_clean_jobs(struct group *group, const struct task *task)
     struct led_slot *slot = led_slot_of(group);
     uint32_t ending_count = 0, ending_max = MAX(ENDS_MAX / group->node->groups_count, 1);
     bool is_listing = task->kind == TASK_LIST_JOBS && task->slot == group->slot;
-    slot->has_more_ends = false;
+    slot->has_deferred_ends = false;
 
     /* The jobs in memory may be out of date until a listing that is due or running has finished. */
-    if (needs_list(group) || is_listing || !may_work(group))
+    if (must_list_jobs(group) || is_listing || !may_propose(group))
         return;
 
     /* The list also has the jobs whose END is already in flight (JOB_ENDING). They count towards the limit. */
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
         struct running_job *job = job_at(at);
         if (ending_count == ending_max) {
-            slot->has_more_ends = true;
+            slot->has_deferred_ends = true;
             return;
         }
 
@@ -827,12 +827,12 @@ static bool start_next_task(struct group *group, struct task *task)
         free_jobs_through_index(group->node->delete_jobs, &slot->clean, UINT64_MAX);
     }
 
-    if (!may_work(group))
+    if (!may_propose(group))
         return false;
 
-    if (needs_list(group)) {
+    if (must_list_jobs(group)) {
         slot->listed_term = group->term;
-        slot->must_list = false;
+        slot->are_jobs_stale = false;
         slot->last_proposed_index = 0; /* the jobs begin again, and wait for no earlier step */
         start_task(group, task, TASK_LIST_JOBS);
         return true;
@@ -868,22 +868,22 @@ void delete_jobs_turn(struct node *node)
     struct delete_jobs_work *work = node->delete_jobs;
 
     /* Do nothing if no slot has work, if a task is still running, or if the node is stopping or has failed. */
-    if (!work->is_active || work->task.kind != TASK_NONE || node->has_begun_drain || node->is_failed)
+    if (!work->may_have_work || work->task.kind != TASK_NONE || node->has_begun_drain || node->is_failed)
         return;
 
-    work->is_active = serve_next_slot(node, work); /* false if no slot has work */
+    work->may_have_work = serve_next_slot(node, work);
 
     /* Finished jobs are ended in batches, so that their ENDs share one write of the log. A batch is due about once a
-     * second (is_time_to_end), or as soon as no slot has other work. */
-    if (work->is_time_to_end || !work->is_active)
+     * second (is_end_batch_due), or as soon as no slot has other work. */
+    if (work->is_end_batch_due || !work->may_have_work)
         for (uint32_t i = 0; i < node->groups_count; i++)
             end_clean_jobs(&node->groups[i], &work->task);
-    work->is_time_to_end = false;
+    work->is_end_batch_due = false;
 }
 
 void delete_jobs_each_second(struct node *node)
 {
-    node->delete_jobs->is_active = node->delete_jobs->is_time_to_end = true;
+    node->delete_jobs->may_have_work = node->delete_jobs->is_end_batch_due = true;
 }
 
 /* Returns what keeps a job from going on, for the report of overdue work, or NULL. */
@@ -925,9 +925,9 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     struct led_slot *slot = led_slot_of(group);
 
     /* Have the next turn look for work. Only a limited number of ENDs may be in flight. If more are waiting
-     * (has_more_ends), have them tried again, because this command may be an END that has made room. */
-    work->is_active = true;
-    work->is_time_to_end |= slot->has_more_ends;
+     * (has_deferred_ends), have them tried again, because this command may be an END that has made room. */
+    work->may_have_work = true;
+    work->is_end_batch_due |= slot->has_deferred_ends;
 
     /* An END can make a purge due, so have erasure/purge.c look at the slot again. */
     purge_request_reread(group);
@@ -937,7 +937,7 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     struct command command;
     bool can_update = slot->listed_term == group->term && encoded != NULL;
     if (!can_update || command_decode(blob_bytes(encoded), &group->node->scratch, &command, /* why */ NULL) != OK) {
-        slot->must_list = true;
+        slot->are_jobs_stale = true;
         return;
     }
 

@@ -20,9 +20,10 @@
 struct job_record {
     struct node_job view; /* the job as clients see it; view.items is owned */
     uint32_t items_capacity;
-    int64_t target;              /* see jobs_add */
-    uint64_t total, done;        /* number of its parts, and of those that are done */
-    uint64_t seen_done, seen_ms; /* `done` has equalled seen_done since seen_ms (monotonic); 0: not seen yet */
+    int64_t target; /* see jobs_add */
+    uint64_t parts_total, parts_done;
+    uint64_t previous_parts_done; /* parts_done at the last call of jobs_get_overdue */
+    uint64_t last_progress_ms;    /* when that function first saw this number (monotonic); 0: it has not seen the job */
 };
 
 struct jobs {
@@ -135,7 +136,7 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t target, ui
         err = why_set(why, ERR_BUSY, "%d jobs are queued or running: wait for one to end, or cancel it", NODE_JOBS_MAX);
     } else {
         struct job_record *job = &jobs->records[jobs->count++];
-        *job = (struct job_record){.target = target, .total = total}; /* view.state is 0, NODE_JOB_QUEUED */
+        *job = (struct job_record){.target = target, .parts_total = total}; /* view.state is 0, NODE_JOB_QUEUED */
         job->view.kind = kind;
         job->view.slot = kind == NODE_JOB_CHECK ? target : JOBS_NO_SLOT;
         job->view.created_ms = wall_now_ms;
@@ -163,12 +164,12 @@ bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_now_ms
     return is_queued;
 }
 
-void jobs_report(struct jobs *jobs, const char *id, uint64_t done)
+void jobs_set_progress(struct jobs *jobs, const char *id, uint64_t done)
 {
     mutex_lock(&jobs->lock);
     struct job_record *job = find_open_by_id(jobs, id);
-    if (job != NULL && done > job->done && done <= job->total)
-        job->done = done;
+    if (job != NULL && done > job->parts_done && done <= job->parts_total)
+        job->parts_done = done;
     mutex_unlock(&jobs->lock);
 }
 
@@ -179,13 +180,14 @@ void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *r
         if (!is_open(job))
             continue;
 
-        /* seen_done is the number of finished parts at the previous call, and seen_ms is when that number was first
-         * seen (0: the job is new). If the number has changed, the job has made progress. */
-        if (job->seen_ms == 0 || job->done != job->seen_done) {
-            job->seen_done = job->done;
-            job->seen_ms = now_ms;
+        /* The time without progress starts when this function first sees the job, and again whenever more parts are
+         * done than at the previous call. */
+        if (job->last_progress_ms == 0 || job->parts_done != job->previous_parts_done) {
+            job->previous_parts_done = job->parts_done;
+            job->last_progress_ms = now_ms;
         }
-        overdue_offer(ret, NODE_WORK_JOB, (int32_t)job->view.slot, (int64_t)(now_ms - job->seen_ms), "no_progress");
+        overdue_offer(ret, NODE_WORK_JOB, (int32_t)job->view.slot, (int64_t)(now_ms - job->last_progress_ms),
+                      "no_progress");
     }
     mutex_unlock(&jobs->lock);
 }
@@ -237,15 +239,15 @@ static void fill_view(const struct job_record *job, uint64_t wall_now_ms, struct
 
     if (job->view.state == NODE_JOB_DONE)
         ret->progress = NODE_JOB_PROGRESS_MAX;
-    else if (job->total == 0)
+    else if (job->parts_total == 0)
         ret->progress = 0;
     else
-        ret->progress = (uint32_t)(job->done * NODE_JOB_PROGRESS_MAX / job->total);
+        ret->progress = (uint32_t)(job->parts_done * NODE_JOB_PROGRESS_MAX / job->parts_total);
 
-    bool can_estimate = job->done > 0 && wall_now_ms > job->view.started_ms;
+    bool can_estimate = job->parts_done > 0 && wall_now_ms > job->view.started_ms;
     if (job->view.state == NODE_JOB_RUNNING && can_estimate) {
         uint64_t spent_ms = wall_now_ms - job->view.started_ms;
-        ret->eta_ms = spent_ms * (job->total - job->done) / job->done;
+        ret->eta_ms = spent_ms * (job->parts_total - job->parts_done) / job->parts_done;
     }
 }
 

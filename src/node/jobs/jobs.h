@@ -35,7 +35,7 @@ MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t t
 bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_now_ms, char *ret_id, int64_t *ret_target);
 
 /* Records that `done` parts of the job are done. Does nothing if the job has ended. */
-void jobs_report(struct jobs *jobs, const char *id, uint64_t done);
+void jobs_set_progress(struct jobs *jobs, const char *id, uint64_t done);
 /* Adds a copy of one result to the job. Beyond NODE_JOB_ITEMS_MAX, results are only counted. Does nothing if the job
  * has ended. */
 void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item *item);

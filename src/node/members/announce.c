@@ -102,7 +102,7 @@ static void set_reported_leader(struct group *group, node_id id)
  * It knows that from its own replica, or from a recent report of a node that has the current table.
  *
  * The mark is the table's revision, so all marks expire when the table changes. */
-static void note_settled(struct node *node)
+static void mark_settled_slots(struct node *node)
 {
     struct membership *membership = node->membership;
     uint64_t revision = membership->table.revision;
@@ -161,7 +161,7 @@ static void store_report(struct node *node, struct report *report, struct bytes 
         report->revision = revision;
         report->heard_ms = node->now_ms;
         memcpy(report->slots, slots.data, slots.len);
-        note_settled(node);
+        mark_settled_slots(node);
     }
 }
 
@@ -187,12 +187,12 @@ static void announcement_done(struct node_call *call, void *arg)
     free(announcement);
 }
 
-/* Encodes an announcement (see the top of the file). has_table adds the member table, and has_cluster the cluster
+/* Encodes an announcement (see the top of the file). has_table adds the member table, and has_identity the cluster
  * identity. */
-static struct blob *encode_announcement(const struct node *node, bool has_table, bool has_cluster)
+static struct blob *encode_announcement(const struct node *node, bool has_table, bool has_identity)
 {
     const struct members *members = &node->membership->table;
-    struct buf buf = BUF_INIT, table = BUF_INIT, cluster = BUF_INIT;
+    struct buf buf = BUF_INIT, table = BUF_INIT, encoded_identity = BUF_INIT;
     buf_put_le64(&buf, members->revision);
 
     /* Only the leader of slot 0 collects the reports of all nodes, so any other node sends an empty list. */
@@ -203,21 +203,21 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
 
     if (has_table)
         members_encode(&table, members);
-    if (has_cluster)
-        cluster_identity_encode_row(&cluster, &node->membership->identity, &node->membership->first);
+    if (has_identity)
+        cluster_identity_encode_row(&encoded_identity, &node->membership->identity, &node->membership->first);
     buf_put_block(&buf, buf_bytes(&table));
-    buf_put_block(&buf, buf_bytes(&cluster));
+    buf_put_block(&buf, buf_bytes(&encoded_identity));
 
     struct blob *ret = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
     buf_done(&table);
-    buf_done(&cluster);
+    buf_done(&encoded_identity);
     return ret;
 }
 
 /* Sends an announcement to report->node, whose answer will update `report`. Does nothing while the previous
  * announcement to that node waits for its answer. */
-static void request_report(struct node *node, struct report *report)
+static void send_announcement(struct node *node, struct report *report)
 {
     assert(report->node != node->options.id);
     if (report->is_pending)
@@ -237,7 +237,7 @@ static void request_report(struct node *node, struct report *report)
     announcement->to = report->node;
     struct node_call *call = &announcement->call;
     call->kind = NODE_CALL_ANNOUNCE;
-    call->command = encode_announcement(node, has_table, /* has_cluster */ is_blank);
+    call->command = encode_announcement(node, has_table, /* has_identity */ is_blank);
     call->deadline_ms = node->now_ms + TIMEOUT_MS;
     call->priv.started_us = node_now_us(node);
     call->on_done = announcement_done;
@@ -290,7 +290,7 @@ static void relay_table_as_non_leader(struct node *node)
         struct report *report = ensure_report(node, id);
         notes->needs_table = false;
         if (report->revision < revision)
-            request_report(node, report);
+            send_announcement(node, report);
     }
 }
 
@@ -301,7 +301,7 @@ static void invite_if_blank(struct node *node, const struct peer *peer)
     if (members_is_blank(node))
         return;
     if (notes_of(node, peer)->is_blank && is_other_and_up(node, id))
-        request_report(node, ensure_report(node, id));
+        send_announcement(node, ensure_report(node, id));
 }
 
 void announce_peer_up(struct node *node, const struct peer *peer)
@@ -332,14 +332,14 @@ void announce_each_second(struct node *node)
 
     /* Nobody sends an announcement to the leader of slot 0. So this node finds out directly from the reports which
      * slots are settled and who leads them. */
-    note_settled(node);
+    mark_settled_slots(node);
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         set_reported_leader(&node->groups[slot], announce_find_leader(node, slot));
 
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
         if (id != node->options.id)
-            request_report(node, ensure_report(node, id)); /* sends the announcement */
+            send_announcement(node, ensure_report(node, id));
     }
 }
 
@@ -354,7 +354,7 @@ void announce_free(struct membership *membership)
 
 /* Reads the list of leaders in an announcement. Records them only if the sender is a member of the cluster. Returns
  * false if the bytes are invalid. */
-static bool read_leaders(struct node *node, struct reader *reader, bool is_from_member)
+static bool read_and_record_leaders(struct node *node, struct reader *reader, bool is_from_member)
 {
     uint64_t count = reader_varint(reader);
     if (reader->failed)
@@ -410,14 +410,14 @@ void member_handle_announcement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* Decode the announcement. If the sender is a member, read_leaders also stores each slot's leader in its group. */
+    /* Decode the announcement; the top of the file has its format. */
     struct reader reader = reader_of(blob_bytes(call->command));
     uint64_t revision = reader_le64(&reader);
     node_id from = forward_sender(node, call);
     bool is_from_member = node_find_peer(node, from) != NULL;
-    bool is_valid = read_leaders(node, &reader, is_from_member);
+    bool is_valid = read_and_record_leaders(node, &reader, is_from_member);
     struct bytes encoded_table = reader_block(&reader);
-    struct bytes cluster = reader_block(&reader);
+    struct bytes encoded_identity = reader_block(&reader);
     struct members table = {0};
     bool has_table = encoded_table.len > 0;
     is_valid &= reader_is_done(&reader);
@@ -433,7 +433,7 @@ void member_handle_announcement(struct group *group, struct node_call *call)
 
     /* A blank node takes the announcement as an invitation to join the cluster, and sends no report. */
     if (members_is_blank(node)) {
-        enum err err = offer_take(node, cluster, &table);
+        enum err err = offer_save(node, encoded_identity, &table);
         members_done(&table);
         waiter_finish(node, call, err, NULL);
         return;

@@ -64,11 +64,11 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
             if (slots[i].leader == BALANCE_NO_NODE)
                 continue;
             uint8_t to = find_candidate(&slots[i], capacity, plan);
-            uint32_t from_leads = plan->nodes[slots[i].leader].after;
-            if (to != BALANCE_NO_NODE && from_leads > plan->nodes[to].after + best_gain) {
+            uint32_t leader_slots_count = plan->nodes[slots[i].leader].after;
+            if (to != BALANCE_NO_NODE && leader_slots_count > plan->nodes[to].after + best_gain) {
                 best_slot = i;
                 best_to = to;
-                best_gain = from_leads - plan->nodes[to].after;
+                best_gain = leader_slots_count - plan->nodes[to].after;
             }
         }
         if (best_to == BALANCE_NO_NODE)
@@ -96,7 +96,7 @@ static uint8_t find_node_index(const struct node_leader_plan *plan, node_id id)
 }
 
 /* Sets the slot's leader, and counts the slot for that node in the plan. The plan must already list all nodes. */
-static void set_leader(struct balance_slot *slot, node_id leader, struct node_leader_plan *plan)
+static void set_and_count_leader(struct balance_slot *slot, node_id leader, struct node_leader_plan *plan)
 {
     slot->leader = find_node_index(plan, leader);
     if (slot->leader != BALANCE_NO_NODE) {
@@ -113,7 +113,7 @@ static void add_candidate(struct balance_slot *slot, uint8_t node)
 
 void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, struct node_leader_plan *plan)
 {
-    set_leader(slot, view->leader, plan);
+    set_and_count_leader(slot, view->leader, plan);
     for (uint32_t i = 0; i < view->voters_count; i++)
         add_candidate(slot, find_node_index(plan, view->voters[i]));
 }
@@ -121,20 +121,20 @@ void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, s
 /* ---- automatic balancing: loop --------------------------------------------------------------- */
 
 /* Whether the delay after a failed transfer to the peer is over. */
-static bool may_retry(const struct node *node, const struct peer_notes *notes)
+static bool is_backoff_over(const struct node *node, const struct peer_notes *notes)
 {
-    return notes->failed_ms == 0 || node->now_ms - notes->failed_ms >= notes->failed_wait_ms;
+    return notes->transfer_failed_ms == 0 || node->now_ms - notes->transfer_failed_ms >= notes->transfer_backoff_ms;
 }
 
 /* Records that a leadership transfer to the peer has failed, and doubles the delay before the next attempt. */
-static void note_failure(const struct node *node, struct peer_notes *notes)
+static void back_off_after_failure(const struct node *node, struct peer_notes *notes)
 {
     /* A failure during the delay comes from a transfer that was started before it. That does not double it again. */
-    if (may_retry(node, notes)) {
-        uint64_t wait_ms = MAX(2 * notes->failed_wait_ms, RETRY_MS);
-        notes->failed_wait_ms = MIN(wait_ms, RETRY_MAX_MS);
+    if (is_backoff_over(node, notes)) {
+        uint64_t wait_ms = MAX(2 * notes->transfer_backoff_ms, RETRY_MS);
+        notes->transfer_backoff_ms = MIN(wait_ms, RETRY_MAX_MS);
     }
-    notes->failed_ms = node->now_ms;
+    notes->transfer_failed_ms = node->now_ms;
 }
 
 /* Finds out how the transfers that this node has started have ended, so that a peer that fails to take over is not
@@ -163,9 +163,9 @@ static void check_transfer_results(struct node *node)
         if (peer != NULL) {
             struct peer_notes *notes = notes_of(node, peer);
             if (group->role == RAFT_LEADER)
-                note_failure(node, notes);
+                back_off_after_failure(node, notes);
             else if (group->leader == slot->handed_to)
-                notes->failed_ms = notes->failed_wait_ms = 0;
+                notes->transfer_failed_ms = notes->transfer_backoff_ms = 0;
         }
         slot->handed_to = 0;
     }
@@ -185,11 +185,11 @@ static uint32_t capacity_of(const struct node *node, const struct peer *peer)
     const struct peer_notes *notes = notes_of(node, peer);
     if (peer->member.id == node->options.id || !table_may_lead(node, peer->member.id))
         return 0;
-    if (!is_steadily_up(node, peer) || !may_retry(node, notes))
+    if (!is_steadily_up(node, peer) || !is_backoff_over(node, notes))
         return 0;
 
     /* After a failure, the peer gets one slot as a trial. */
-    return notes->failed_wait_ms != 0 ? 1 : UINT32_MAX;
+    return notes->transfer_backoff_ms != 0 ? 1 : UINT32_MAX;
 }
 
 /* Adds the peers that could lead the slot at once to its candidates. Sets the capacity of peers with a nearly full
@@ -219,10 +219,10 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     }
 }
 
-bool balance_may_take(const struct node *node, node_id id)
+bool balance_may_hand_over_to(const struct node *node, node_id id)
 {
     const struct peer *peer = node_find_peer(node, id);
-    return peer != NULL && may_retry(node, notes_of(node, peer));
+    return peer != NULL && is_backoff_over(node, notes_of(node, peer));
 }
 
 bool balance_hand_over(struct group *group, node_id to)
@@ -264,18 +264,18 @@ static bool count_leaders(const struct node *node, struct balance_slot *slots, s
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
-        bool holds = atomic_load(&group->holds);
+        bool has_replica = atomic_load(&group->holds);
 
         /* Without a replica of the slot, this node knows its leader only from other nodes (reported_leader). During
          * a change of leader, which began at handover_ms, they briefly name none. The new leader's count would then
          * be too low, and it would be given too many slots.
          *
          * So give up for now. If no leader is named for a few seconds (UP_MS), the slot counts for no node. */
-        bool is_unreported = !holds && group->reported_leader == 0;
+        bool is_unreported = !has_replica && group->reported_leader == 0;
         bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
         if (is_unreported && is_recent)
             return false;
-        set_leader(&slots[i], holds ? group->leader : group->reported_leader, plan);
+        set_and_count_leader(&slots[i], has_replica ? group->leader : group->reported_leader, plan);
     }
     return true;
 }

@@ -68,7 +68,7 @@ static void set_id(struct node *node, node_id id)
 
 /* Lets other threads see the id of the cluster's history, by which readers notice a restore (node_history). The id is
  * a part of the cluster identity, so call this whenever that is set. */
-static void publish_identity_to_readers(struct node *node)
+static void publish_history_id(struct node *node)
 {
     atomic_store(&node->history, cluster_identity_history(&node->membership->identity));
 }
@@ -120,7 +120,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     enum err err = save_membership(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
-        publish_identity_to_readers(node);
+        publish_history_id(node);
         members_done(&membership->first);
         membership->first = *first;
         *first = (struct members){0};
@@ -208,7 +208,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     /* Normally the node already belongs to a cluster, and needs only its stored identity and id. ERR_NOT_FOUND means
      * that it is blank. */
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
-    publish_identity_to_readers(node); /* a blank node publishes that it has none */
+    publish_history_id(node); /* a blank node publishes that it has none */
     if (err == OK)
         set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
@@ -225,7 +225,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
     membership->identity = new_identity(node);
-    publish_identity_to_readers(node);
+    publish_history_id(node);
     return save_membership(node, &membership->identity, &membership->first, /* table */ NULL, why);
 }
 
@@ -356,8 +356,8 @@ void bootstrap_tick(struct node *node)
     bool blocker_has_data = false;
     node_id blocking_id = find_blocking_node(node, &blocker_has_data);
     bool has_caller = node->membership->growth.caller_name[0] != 0;
-    bool may_have_cluster = has_caller || node_rejection(node) != OK;
-    if (blocking_id == 0 && is_first_by_name(node) && !may_have_cluster)
+    bool may_belong_to_a_cluster = has_caller || node_rejection(node) != OK;
+    if (blocking_id == 0 && is_first_by_name(node) && !may_belong_to_a_cluster)
         create_cluster(node);
     else
         report_why_blank(node, blocking_id, blocker_has_data);
@@ -383,12 +383,12 @@ static bool matches_data_directory(const struct node *node, const struct members
     return row->incarnation == 0 && node_rejection(node) == OK;
 }
 
-enum err offer_take(struct node *node, struct bytes cluster, struct members *table)
+enum err offer_save(struct node *node, struct bytes encoded_identity, struct members *table)
 {
     assert(members_is_blank(node));
     struct offer *offer = &node->membership->offer;
     struct offer received = {0};
-    enum err err = cluster_identity_decode_row(cluster, &received.identity, &received.first, /* why */ NULL);
+    enum err err = cluster_identity_decode_row(encoded_identity, &received.identity, &received.first, /* why */ NULL);
     if (err != OK)
         return err;
 

@@ -109,11 +109,11 @@ static enum err check_new_member(const struct members *table, const struct node_
         return why_set(why, ERR_BAD_PARAMETER, "'name' must have " NAME_RULE);
 
     /* The name must be free, unless the new node replaces the member that has it (its namesake). */
-    const struct members_row *named = members_find_named(table, change->name, /* incarnation: any */ 0);
-    if (named != NULL && named != find_namesake(table, change)) {
+    const struct members_row *name_owner = members_find_named(table, change->name, /* incarnation: any */ 0);
+    if (name_owner != NULL && name_owner != find_namesake(table, change)) {
         return why_set(why, ERR_CONFLICT,
                        "node %s is a member already: to replace its disk, add it with \"replaces\":%u", change->name,
-                       (unsigned)named->id);
+                       (unsigned)name_owner->id);
     }
 
     /* An id is never reused, even after its member was removed. Raft would assume that the new node has the log and
@@ -366,7 +366,7 @@ static enum err finalize_upgrade(struct members *next, struct why *why)
 
 /* Returns an error if `revision` identifies an operation before the last one. Such an operation cannot be cancelled,
  * because later operations were planned from its result. */
-static enum err check_not_earlier(const struct members *table, uint64_t revision, struct why *why)
+static enum err refuse_earlier_operation(const struct members *table, uint64_t revision, struct why *why)
 {
     const struct members_operation *operation = operation_find_earlier(table, revision);
     if (operation == NULL)
@@ -414,7 +414,7 @@ static enum err check_old_member_can_return(const struct node *node, const struc
 /* Cancels in `next` the operation that began with this revision of the table, if that is allowed. */
 static enum err cancel_operation(const struct node *node, uint64_t revision, struct members *next, struct why *why)
 {
-    enum err err = check_not_earlier(next, revision, why);
+    enum err err = refuse_earlier_operation(next, revision, why);
     if (err != OK)
         return err;
     err = operation_cancel(next, revision, node_time_ms(node), why);
@@ -544,7 +544,7 @@ static enum err check_clocks(const struct node *node, const struct members *from
 
 /* Whether the change is allowed while an earlier operation is still moving slots. That is so for the changes without
  * which the earlier operation may never end, and for those that take a change back. */
-static bool may_interrupt(const struct node *node, const struct node_member_change *change)
+static bool is_allowed_during_operation(const struct node *node, const struct node_member_change *change)
 {
     /* The moving slots may be waiting for one more node, or for the replacement of a member that has lost its disk. */
     if (change->what == NODE_MEMBER_ADD)
@@ -564,7 +564,7 @@ static enum err check_no_running_operation(const struct node *node, const struct
     const struct members_operation *operation = &node->membership->table.operation;
 
     /* A dry run changes nothing. And some changes, such as a cancel, are needed to end an operation that is stuck. */
-    if (change->dry_run || may_interrupt(node, change))
+    if (change->dry_run || is_allowed_during_operation(node, change))
         return OK;
 
     /* If no operation is running or being undone, no slot is moving. The count below cannot replace this test: a new
@@ -733,7 +733,8 @@ bool change_must_wait(const struct node *node)
 
 /* Asserts that a member's row may change from `old`, in the current table, to `row`, in the next one. Name and
  * incarnation never change, and a removal is final. */
-static void assert_row_follows(const struct node *node, const struct members_row *old, const struct members_row *row)
+static void assert_valid_row_change(const struct node *node, const struct members_row *old,
+                                    const struct members_row *row)
 {
     assert(row != NULL); /* rows are never deleted, so that no id is used twice */
     assert(strcmp(row->name, old->name) == 0);
@@ -748,14 +749,14 @@ static void assert_row_follows(const struct node *node, const struct members_row
 }
 
 /* Asserts that `next` may follow the current table. */
-static void assert_follows(const struct node *node, const struct members *next)
+static void assert_valid_table_change(const struct node *node, const struct members *next)
 {
     const struct members *table = &node->membership->table;
     assert(next->revision == table->revision + 1);
     assert(next->feature_level >= table->feature_level);
 
     for (uint32_t i = 0; i < table->rows_count; i++)
-        assert_row_follows(node, &table->rows[i], members_find(next, table->rows[i].id));
+        assert_valid_row_change(node, &table->rows[i], members_find(next, table->rows[i].id));
 
     for (slot_id slot = 0; slot < MIN(table->places_count, next->places_count); slot++) {
         const struct members_place *place = &next->places[slot];
@@ -769,7 +770,7 @@ static void assert_follows(const struct node *node, const struct members *next)
 static enum err propose_table(struct node *node, const struct members *next, struct raft_pos *ret_pos)
 {
     assert(!may_have_unapplied_table(node)); /* one table at a time */
-    assert_follows(node, next);
+    assert_valid_table_change(node, next);
 
     struct buf buf = BUF_INIT;
     members_encode(&buf, next);
@@ -897,7 +898,7 @@ void member_placement(struct group *group, struct node_call *call)
 
 /* ---- changes without a request --------------------------------------------------------------- */
 
-void change_make_return(const struct node *node, const struct members_row *row, struct members *next)
+void change_undo_replacement(const struct node *node, const struct members_row *row, struct members *next)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *successor = table_find_successor(table, row);
@@ -996,11 +997,11 @@ static bool record_reports_and_progress(const struct node *node, struct members 
 {
     bool has_changed = copy_reports_to_rows(node, next);
     /* The cluster's feature level is 0 until it is first set. That needs the builds of all members to be known. */
-    bool needs_level = next->feature_level == 0 && have_all_connected(next);
+    bool sets_first_level = next->feature_level == 0 && have_all_connected(next);
     has_changed |= end_operations_if_settled(node, next);
-    if (needs_level)
+    if (sets_first_level)
         next->feature_level = highest_common_level(next);
-    return has_changed || needs_level;
+    return has_changed || sets_first_level;
 }
 
 void change_each_second(struct node *node)
@@ -1014,8 +1015,8 @@ void change_each_second(struct node *node)
     /* Both functions below write into `next` what the members have reported about themselves, and return whether it
      * is worth proposing. The initial table is a special case: it is replaced only when all members have connected. */
     bool is_initial = node->membership->table.revision == 0;
-    bool is_due = is_initial ? make_first_revision(node, &next) : record_reports_and_progress(node, &next);
-    if (is_due)
+    bool should_propose = is_initial ? make_first_revision(node, &next) : record_reports_and_progress(node, &next);
+    if (should_propose)
         (void)change_propose(node, &next); /* if refused, this is retried in a second */
     members_done(&next);
 }

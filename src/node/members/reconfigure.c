@@ -289,7 +289,7 @@ static void transfer_leadership(struct group *group, const struct raft_status *s
         /* can_lead: Raft would accept the peer as leader, and its replica is complete. should_lead: the peer is not
          * draining or leaving itself, and no transfer to it has failed lately. */
         bool can_lead = peer->may_lead && is_complete(group, status, peer->peer);
-        bool should_lead = table_may_lead(group->node, peer->peer) && balance_may_take(group->node, peer->peer);
+        bool should_lead = table_may_lead(group->node, peer->peer) && balance_may_hand_over_to(group->node, peer->peer);
         if (!can_lead || !should_lead)
             continue;
         if (best == 0 || peer->match > best_match_index) {

@@ -261,7 +261,7 @@ static void reverse_if_back(struct node *node)
         if (!is_back(node, row))
             continue;
         struct members next = {0};
-        change_make_return(node, row, &next);
+        change_undo_replacement(node, row, &next);
         if (change_propose(node, &next) == OK) {
             log_warn("node", "a node has its old data again, cancelling its replacement", "name=%s node=%u", row->name,
                      (unsigned)row->id);

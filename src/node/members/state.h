@@ -55,13 +55,13 @@ struct slot_membership {
 
 /* Membership state for one peer, in addition to struct peer. */
 struct peer_notes {
-    bool needs_table;           /* the peer may lack the newest member table */
-    bool is_blank;              /* the peer's data directory belongs to no cluster yet */
-    bool refuses_our_directory; /* the peer refuses this node, which it knows with another data directory */
-    bool needs_probe;           /* a handshake has failed since replace.c last probed the peer's address */
-    bool has_new_directory;     /* this node refused the peer, which it knows with another data directory */
-    uint64_t failed_ms;         /* when a leadership transfer to the peer last failed; 0: never */
-    uint64_t failed_wait_ms;    /* delay before the next transfer to the peer */
+    bool needs_table;             /* the peer may lack the newest member table */
+    bool is_blank;                /* the peer's data directory belongs to no cluster yet */
+    bool refuses_our_directory;   /* the peer refuses this node, which it knows with another data directory */
+    bool needs_probe;             /* a handshake has failed since replace.c last probed the peer's address */
+    bool has_new_directory;       /* this node refused the peer, which it knows with another data directory */
+    uint64_t transfer_failed_ms;  /* when a leadership transfer to the peer last failed; 0: never */
+    uint64_t transfer_backoff_ms; /* delay before the next transfer to the peer */
 };
 
 /* An invitation: the identity and tables that a cluster has sent to this blank node. */
@@ -243,7 +243,7 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 /* Builds the table that undoes a replacement. The member `row` seemed to have lost its disk, and was being replaced
  * by a successor with its name, but is now back with its data. It gets its slots back, and the successor leaves
  * instead. The caller frees *next. */
-void change_make_return(const struct node *node, const struct members_row *row, struct members *next);
+void change_undo_replacement(const struct node *node, const struct members_row *row, struct members *next);
 /* Proposes next as the new table. Returns ERR_CONFIG_PENDING if change_must_wait. */
 enum err change_propose(struct node *node, const struct members *next);
 /* Proposes one table that adds the chosen nodes of 'cluster.members'. is_chosen has an element for each of
@@ -266,10 +266,11 @@ enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struc
 enum err bootstrap_boot(struct node *node, struct why *why);
 /* Called at each tick. A blank node accepts an offer, creates the cluster, or reports what it waits for. */
 void bootstrap_tick(struct node *node);
-/* Saves a cluster's invitation to this blank node, which joins at the next tick. `cluster` is the sender's encoded
- * identity (wire/identity.h). May take the content of table.
+/* Saves a cluster's invitation to this blank node, which joins at the next tick. encoded_identity has the
+ * cluster's identity and first member table (wire/identity.h). `table` is its current member table, or has revision 0
+ * if none was sent. This function may move the content out of *table; the caller frees what remains.
  * Errors: ERR_BAD_FORMAT; ERR_NEW_DIRECTORY if the table has no member with this node's name and data directory. */
-enum err offer_take(struct node *node, struct bytes cluster, struct members *table);
+enum err offer_save(struct node *node, struct bytes encoded_identity, struct members *table);
 /* Frees the offer's tables, and leaves it empty. */
 void offer_clear(struct offer *offer);
 
@@ -327,7 +328,7 @@ bool removal_may_tick(const struct group *group);
 /* Transfers a few leaderships if this node leads more slots than another one. Called once a second. */
 void balance_each_second(struct node *node);
 /* Whether leadership may be transferred to node `id`. False for a while after a transfer to it has failed. */
-bool balance_may_take(const struct node *node, node_id id);
+bool balance_may_hand_over_to(const struct node *node, node_id id);
 /* Starts a leadership transfer to node `to`. Returns false if the transfer cannot start now. */
 bool balance_hand_over(struct group *group, node_id to);
 

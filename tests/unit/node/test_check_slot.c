@@ -433,11 +433,11 @@ START_TEST(the_job_table_keeps_a_bounded_number_of_jobs)
         ck_assert(jobs_begin(jobs, NODE_JOB_CHECK, 2000, id, &slot));
         ck_assert(!jobs_begin(jobs, NODE_JOB_CHECK, 2000, id, &slot));
         ck_assert_int_eq(slot, 4);
-        jobs_report(jobs, id, 2);
+        jobs_set_progress(jobs, id, 2);
         ck_assert(jobs_get(jobs, bytes_of_string(id), 3000, &arena, &job));
         ck_assert_uint_eq(job.progress, NODE_JOB_PROGRESS_MAX / 4);
         ck_assert_uint_eq(job.eta_ms, 3000);
-        jobs_report(jobs, id, 9); /* more than the real number: ignored */
+        jobs_set_progress(jobs, id, 9); /* more than the real number: ignored */
         jobs_end(jobs, id, NODE_JOB_FAILED, "for a reason", 4000);
         jobs_add_item(jobs, id, &(struct node_job_item){.result = "late"});
         ck_assert(jobs_get(jobs, bytes_of_string(id), 9000, &arena, &job));
