@@ -76,6 +76,9 @@ static void checker_answered(struct node_call *call, void *arg)
 static void start_check_call(struct node *node, struct slot_checker *checker)
 {
     assert(checker->has_slot && !checker->is_call_pending);
+
+    /* Reset the call, except for its slot. A check reads slowly, at a rate derived from check_interval_ms, so the
+     * deadline allows at least that long. */
     slot_id slot = checker->call.slot;
     checker->call =
         (struct node_call){.kind = NODE_CALL_CHECK,
@@ -91,7 +94,7 @@ static void start_check_call(struct node *node, struct slot_checker *checker)
 }
 
 /* Adds the result of the checker's call to the job, as clients see it: one item for the slot, and one for each node
- * that has a replica. */
+ * that has a replica. If the call has failed, adds only the slot's item, as "unchecked" with the error. */
 static void report_result(struct node *node, const struct check_job *job, struct slot_checker *checker)
 {
     struct node_job_item slot_item = {.slot = checker->call.slot, .result = "ok"};
@@ -183,7 +186,8 @@ static bool assign_next_slot(struct node *node, struct check_job *job, struct sl
     return false;
 }
 
-/* Collects the checker's result if it has one, and starts its next call if one is due. */
+/* Collects the checker's result if it has one, and starts its next call if one is due: a retry for the same slot, or
+ * the check of the next slot. If the job is cancelled, the checker waits for its pending call and then stays idle. */
 static void continue_checker(struct node *node, struct check_job *job, struct slot_checker *checker, bool is_cancelled)
 {
     if (checker->is_call_pending)
@@ -192,7 +196,7 @@ static void continue_checker(struct node *node, struct check_job *job, struct sl
     /* A checker with a slot and no pending call either waits for a retry (retry_at_ms is set) or has a new result. */
     bool has_result = checker->has_slot && checker->retry_at_ms == 0;
     if (has_result)
-        process_result(node, job, checker);
+        process_result(node, job, checker); /* either sets retry_at_ms or clears has_slot */
 
     if (is_cancelled) {
         checker->has_slot = false;
@@ -233,8 +237,8 @@ static void start_queued_job(struct node *node)
     if (!atomic_exchange(&checks->must_poll_queue, false))
         return;
 
-    /* queue_periodic sets checks->is_queued_job_periodic to mark the queued job as its own. Clear the mark even if that job was
-     * cancelled and does not begin. Otherwise a client's next job would be taken for a periodic one. */
+    /* Clear is_queued_job_periodic before jobs_begin, which fails if the job was cancelled while queued. Otherwise a
+     * client's next job would be taken for a periodic one. */
     bool is_periodic = checks->is_queued_job_periodic;
     checks->is_queued_job_periodic = false;
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
@@ -284,7 +288,7 @@ static void queue_periodic(struct node *node)
     struct check_jobs *checks = node->check_jobs;
     uint64_t interval_ms = node->options.check_interval_ms;
 
-    /* If the option has changed, the wait begins again. */
+    /* At startup, and when an operator changes the option, have earliest_job_ms computed anew below (0: not set). */
     if (interval_ms != checks->interval_ms) {
         checks->interval_ms = interval_ms;
         checks->earliest_job_ms = 0;
@@ -292,8 +296,8 @@ static void queue_periodic(struct node *node)
     if (interval_ms == 0) /* periodic checks are turned off */
         return;
 
-    /* Slots become due at different times, but periodic jobs stay at least min_gap_ms apart: earliest_job_ms is the
-     * earliest time for the next one. The first job waits for min_gap_ms too. */
+    /* Slots become due at different times. To avoid many small jobs, periodic jobs stay at least min_gap_ms apart. The
+     * same time passes before the first job, hence the name NODE_CHECK_FIRST_MS. */
     uint64_t min_gap_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
     if (checks->earliest_job_ms == 0)
         checks->earliest_job_ms = node->now_ms + min_gap_ms;
@@ -317,7 +321,7 @@ static void queue_periodic(struct node *node)
                             /* total */ node->groups_count, node_time_ms(node), id, /* why */ NULL);
     if (err == OK) {
         checks->is_queued_job_periodic = true;
-        atomic_store(&checks->must_poll_queue, true);
+        atomic_store(&checks->must_poll_queue, true); /* check_job_turn then starts the job */
     }
 }
 
@@ -338,7 +342,7 @@ void check_jobs_free(struct check_jobs *checks)
     for (uint32_t i = 0; job != NULL && i < NODE_CHECK_SLOTS; i++) {
         if (job->checkers[i].has_slot) {
             assert(!job->checkers[i].is_call_pending);
-            free(job->checkers[i].call.admin);
+            free(job->checkers[i].call.admin); /* answers that process_result has not freed yet, or NULL */
         }
     }
 
@@ -357,7 +361,7 @@ enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct 
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_STOPPING, "%s", err_sentence(ERR_STOPPING));
 
-    enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, slot < 0 ? node->groups_count : 1,
+    enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, /* total */ slot < 0 ? node->groups_count : 1,
                             node_time_ms(node), ret_id, why);
     if (err == OK) {
         atomic_store(&node->check_jobs->must_poll_queue, true);

@@ -89,8 +89,8 @@ static void continue_job(struct node *node)
     }
 }
 
-/* Called on the node's event loop after compact_family_run. Reports the family's sizes and continues with the next family,
- * or ends the job if the compaction has failed. */
+/* Called on the node's event loop after compact_family_run. Reports the family's sizes and continues with the next
+ * family, or ends the job if the compaction has failed. */
 static void compact_family_done(struct node_background_job *work)
 {
     struct node *node = work->node;

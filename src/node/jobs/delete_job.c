@@ -165,8 +165,8 @@ static struct bytes copy_of(struct bytes bytes)
     return bytes.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(bytes.data, bytes.len), bytes.len);
 }
 
-/* Returns a new job, which the caller adds to a list. begin_index is the log index of its BEGIN. The names of its users are
- * shared with the same job in the other slots. */
+/* Returns a new job, which the caller adds to a list. begin_index is the log index of its BEGIN. The names of its users
+ * are shared with the same job in the other slots. */
 static struct running_job *job_new(struct delete_jobs_work *work, struct bytes id, const struct selection *selection,
                                    const struct delete_origin *origin, raft_index begin_index, uint64_t began_ms)
 {
@@ -225,9 +225,11 @@ static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, s
     return false;
 }
 
-/* Ends a step. With has_more, the next step begins at the channel `next` and its message next_seq. Otherwise the sweep
- * ends, and is reset for the next one. Returns true if the job needs no further sweep in its state: this one has ended,
- * has found no work, and has skipped no damaged row. */
+/* Records where the job's next step begins. If the sweep has more to read (has_more), that is the message next_seq of
+ * the channel `next`. Otherwise the sweep is over, and *sweep is zeroed, so that a new one begins at the first channel.
+ *
+ * Returns true if the job can enter its next state: the sweep is over, and none of its steps has found work or skipped
+ * a damaged row. */
 static bool advance_sweep(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
 {
     bool is_finished = !has_more && !sweep->has_found && !sweep->has_damage;
@@ -255,10 +257,11 @@ static void enter_next_state(struct group *group, struct running_job *job)
         return;
     }
 
-    /* The job needs no further step, so the next slot gets its turn. */
     job->state = JOB_CLEAN;
     list_remove(&job->link);
     list_append(&led_slot_of(group)->clean, &job->link);
+
+    /* The node serves one slot until a job there is finished, as now, and then moves on to the next slot. */
     group->node->delete_jobs->next_slot = (group->slot + 1) % group->node->groups_count;
 }
 
@@ -313,13 +316,14 @@ static void list_jobs_done(struct group *group, struct task *task)
     }
 }
 
-/* Reads the job into task->stored_job, and copies its selection to task->query. Every step does this first, because only
- * the store has the whole selection. With wants_totals, also counts what the job has deleted so far.
+/* Reads the job into task->stored_job, and copies its selection to task->query. Every step does this first, because
+ * only the store has the whole selection. With wants_totals, also counts what the job has deleted so far.
  *
  * Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
 static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
 {
-    /* A job is stored under the log index of its BEGIN. start_step has put that index in the query. */
+    /* A job is stored under the log index of its BEGIN. The query has that index as its upper bound, because a job
+     * deletes only what was written before it began. */
     raft_index begin_index = task->query.below_index;
     enum err err = msg_get_running_job(group->node->msg, task->slot, begin_index, wants_totals, &task->arena,
                                        &task->stored_job, &task->why);
@@ -335,7 +339,8 @@ static enum err read_job(const struct group *group, struct task *task, bool want
     return OK;
 }
 
-/* Removes from task->found the channels whose deletes would meet a damaged row, and so would halt the replica. */
+/* Removes from task->found the channels whose deletes would meet a damaged row, and so would halt the replica. Sets
+ * found->has_damage if there are any, which keeps the job from ending without them. */
 static enum err skip_damaged(const struct group *group, struct task *task)
 {
     struct msg_selected *found = &task->found;
@@ -423,7 +428,7 @@ static void propose_deletes(struct group *group, const struct task *task)
 }
 
 /* The second half of a step, on the loop: proposes the deletes for the messages that find_messages_run has found,
- * and advances the sweep. found->more is false in the last step of a sweep. */
+ * and advances the sweep. If a whole sweep has found nothing to delete, the job enters its next state. */
 static void find_messages_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -443,12 +448,12 @@ static void find_messages_done(struct group *group, struct task *task)
     job->sweep.held.messages += task->held_messages;
     job->held.messages = job->sweep.held.messages;
 
-    /* After a sweep that has skipped damaged rows, give the repair some time. */
+    /* If the sweep ends here and has skipped damaged rows, delay the next sweep, to give the repair some time. */
     if (!found->more)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
-    /* advance_sweep returns true if a whole sweep has found nothing left to delete. The task has then read from the store
-     * how much the job has deleted in total. Keep those numbers for the END command. */
+    /* In the last step of a sweep that finds nothing, find_messages_run also reads how much the job has deleted in
+     * total. Keep those numbers for the END command. */
     bool is_all_deleted = advance_sweep(&job->sweep, found->more, found->next, found->next_seq);
     if (is_all_deleted) {
         job->deletes = task->stored_job.deletes;
@@ -478,7 +483,8 @@ static enum err find_channels_run(const struct group *group, struct task *task)
         err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
     }
 
-    /* This step continues where the previous one has ended. If planning has failed, nothing is checked. */
+    /* Choose this step's commands: those after the previous step's, or the first ones of a new plan. If planning has
+     * failed, the loop does not run, and task_clear later frees the plan. */
     plan->step_start = plan->step_end;
     plan->step_end = MIN(plan->step_start + NODE_JOB_STEP_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->step_start; err == OK && i < plan->step_end; i++) {
@@ -504,10 +510,12 @@ static void propose_forgets(struct group *group, const struct task *task)
         /* The command records who has asked for the job. */
         command.forget.origin = task->stored_job.origin;
 
-        /* A *consumer* is a client that follows the channels with a given prefix, and must confirm their deletes. Once
-         * the name is gone, any consumer might have followed this channel. So keep two facts that show which ones did
-         * not. The name began with token_prefix, to which the operator's access token is limited; that is kept unless
-         * it is the whole name. And foreign_consumers follow none of the job's channels. */
+        /* A *consumer* is a client that follows the channels whose names have a given prefix, and must confirm their
+         * deletes. Without the channel's name, every consumer would have to confirm. So the command keeps two facts
+         * that rule some consumers out:
+         *   - token_prefix: how the name began, such as "eu-" if the operator's access token is limited to "eu-...".
+         *     It is left out if it would reveal the whole name.
+         *   - foreign_consumers: the consumers that follow none of the job's channels. */
         if (command_may_keep_prefix(command.forget.channel, task->stored_job.selection.token_prefix))
             command.forget.token_prefix = task->stored_job.selection.token_prefix;
         command.forget.foreign_consumers = task->stored_job.selection.foreign_consumers;
@@ -523,7 +531,7 @@ static void propose_forgets(struct group *group, const struct task *task)
 
 /* The second half of a step that forgets channels, on the loop. task->plan is a list of FORGET commands, of which
  * find_channels_run has chosen a part for this step. Proposes that part. The sweep advances to further channels only
- * when the plan is used up. */
+ * when the plan is used up. If a whole sweep has found nothing to forget, the job enters its next state. */
 static void find_channels_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -541,13 +549,14 @@ static void find_channels_done(struct group *group, struct task *task)
     job->held.has_empty_channel = job->sweep.held.has_empty_channel;
     job->damage_retry_ms = 0; /* the step has met no damaged row */
 
-    if (task->plan->step_end < forgets->count) { /* the next step continues this plan */
+    /* If the plan has commands left, the job takes it over for its next step. */
+    if (task->plan->step_end < forgets->count) {
         job->plan = task->plan;
         task->plan = NULL;
         return;
     }
 
-    /* advance_sweep returns true if a whole sweep has found nothing left to forget. */
+    /* The plan is used up, and task_clear will free it. The next plan begins after the channel forgets->last. */
     bool is_all_forgotten = advance_sweep(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0);
     if (is_all_forgotten)
         enter_next_state(group, job);
@@ -784,7 +793,7 @@ static void end_clean_jobs(struct group *group, const struct task *task)
             if (are_user_rows_needed(slot, job))
                 continue;
             if (propose_end(group, job) != OK)
-                return;
+                return; /* the job stays CLEAN, so the next call tries again */
             job->state = JOB_ENDING;
         }
 
@@ -816,21 +825,23 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
 }
 
 /* Starts the slot's next background task: the listing of its jobs if that is needed, or else a step of one job.
- * Returns true if a task was started or will be soon. On false, the caller tries the next slot. */
+ * Returns whether this slot keeps the node's one task for itself: it has started the task, or is briefly waiting to
+ * start it. On false, the caller offers the task to the next slot. */
 static bool start_next_task(struct group *group, struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
     uint64_t now_ms = group->node->now_ms;
     if (slot->listed_term != group->term) {
         /* There was an election since the jobs were listed. Another leader may have ended them, so drop them all. */
-        free_jobs_through_index(group->node->delete_jobs, &slot->searching, UINT64_MAX);
-        free_jobs_through_index(group->node->delete_jobs, &slot->clean, UINT64_MAX);
+        free_jobs_through_index(group->node->delete_jobs, &slot->searching, /* all */ UINT64_MAX);
+        free_jobs_through_index(group->node->delete_jobs, &slot->clean, /* all */ UINT64_MAX);
     }
 
     if (!may_propose(group))
         return false;
 
     if (must_list_jobs(group)) {
+        /* Mark the jobs as listed in advance. If the task fails, task_done sets are_jobs_stale again. */
         slot->listed_term = group->term;
         slot->are_jobs_stale = false;
         slot->last_proposed_index = 0; /* the jobs begin again, and wait for no earlier step */
@@ -852,7 +863,8 @@ static bool start_next_task(struct group *group, struct task *task)
     return true;
 }
 
-/* Goes round the slots until one of them has work. Returns false if none has. */
+/* Tries the slots in rotation, from work->next_slot on, until one starts a task or is about to. Returns false if none
+ * does. next_slot stays at that slot, so that its job continues at the next call. */
 static bool serve_next_slot(struct node *node, struct delete_jobs_work *work)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -867,7 +879,6 @@ void delete_jobs_turn(struct node *node)
 {
     struct delete_jobs_work *work = node->delete_jobs;
 
-    /* Do nothing if no slot has work, if a task is still running, or if the node is stopping or has failed. */
     if (!work->may_have_work || work->task.kind != TASK_NONE || node->has_begun_drain || node->is_failed)
         return;
 
@@ -924,8 +935,8 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
 
-    /* Have the next turn look for work. Only a limited number of ENDs may be in flight. If more are waiting
-     * (has_deferred_ends), have them tried again, because this command may be an END that has made room. */
+    /* The command may be a BEGIN, which brings new work. Or it may be an END, which makes room for the ENDs that were
+     * deferred because too many were in flight (ENDS_MAX). Have the next turn check for both. */
     work->may_have_work = true;
     work->is_end_batch_due |= slot->has_deferred_ends;
 
@@ -964,8 +975,8 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
 
     arena_init(&work->task.arena);
 
-    /* The task shares the background thread that helps replicas catch up. If the node stops before task_done,
-     * task_clear runs instead. */
+    /* The lane chooses the background thread: delete jobs share the one that helps replicas catch up. `.forget` has
+     * nothing to do with forgetting channels: it is called instead of `.done` if the node stops first. */
     work->task.background = (struct node_background_job){
         .lane = NODE_BACKGROUND_CATCHUP, .run = task_run, .done = task_done, .forget = task_clear};
     return work;
@@ -974,8 +985,8 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
 void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots)
 {
     for (uint32_t i = 0; i < slots; i++) {
-        free_jobs_through_index(work, &work->slots[i].searching, UINT64_MAX);
-        free_jobs_through_index(work, &work->slots[i].clean, UINT64_MAX);
+        free_jobs_through_index(work, &work->slots[i].searching, /* all */ UINT64_MAX);
+        free_jobs_through_index(work, &work->slots[i].clean, /* all */ UINT64_MAX);
     }
 
     plan_free(&work->task.plan);

@@ -34,7 +34,8 @@ MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t t
  * (NODE_JOB_ID_BYTES), and sets *ret_target to what it works on, such as a slot, as given to jobs_add. */
 bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_now_ms, char *ret_id, int64_t *ret_target);
 
-/* Records that `done` parts of the job are done. Does nothing if the job has ended. */
+/* Records that `done` parts of the job are done. Does nothing if the job has ended, or if the progress would go
+ * backwards or exceed the job's total. */
 void jobs_set_progress(struct jobs *jobs, const char *id, uint64_t done);
 /* Adds a copy of one result to the job. Beyond NODE_JOB_ITEMS_MAX, results are only counted. Does nothing if the job
  * has ended. */

@@ -73,10 +73,12 @@ node_id announce_find_leader(const struct node *node, slot_id slot)
         if (is_fresh(node, report) && (report->slots[slot] & REPORT_LEADS) != 0)
             return report->node;
     }
+    /* group->leader is valid only if this node holds a replica of the slot. */
     return atomic_load(&group->holds) ? group->leader : 0;
 }
 
-/* Records `id` as the slot's announced leader; 0 means that no leader is known. */
+/* Records `id` as the slot's announced leader; 0 means that no leader is known. If the slot thereby loses its leader,
+ * may start a grace period before this node reports an outage. */
 static void set_reported_leader(struct group *group, node_id id)
 {
     if (group->reported_leader == id)
@@ -99,7 +101,8 @@ static void set_reported_leader(struct group *group, node_id id)
 }
 
 /* Marks the slots that are now known to be settled, so that the leader of slot 0 can tell when a change is complete.
- * It knows that from its own replica, or from a recent report of a node that has the current table.
+ * Only a slot's leader can say that it is settled. That is either this node, or another node, whose report must be
+ * recent and based on the current table.
  *
  * The mark is the table's revision, so all marks expire when the table changes. */
 static void mark_settled_slots(struct node *node)
@@ -324,8 +327,8 @@ void announce_each_second(struct node *node)
         return;
     }
 
-    /* In the initial table, with no more nodes than replicas, every node holds every slot. All nodes then know the
-     * leaders, and need no announcements. */
+    /* If the table has never changed, all nodes have it. If it also has no more members (rows) than a slot has
+     * replicas, every node holds every slot, and learns the leaders from Raft. Then there is nothing to announce. */
     const struct members *table = &node->membership->table;
     if (table->revision == 0 && table->rows_count <= table->replica_count)
         return;
@@ -377,14 +380,15 @@ static bool read_and_record_leaders(struct node *node, struct reader *reader, bo
  * been added while this node was away, and may be needed for a majority. */
 static bool accepts_table_from_stranger(const struct node *node, node_id from, const struct members *table)
 {
-    /* As long as a member leads slot 0, that member sends every new table. */
+    /* If a known member leads slot 0 and is up, it will send every new table, so there is no need to trust a stranger.
+     * This node knows that leader from its own replica if it holds one, and otherwise from announcements. */
     const struct group *slot_0 = &node->groups[0];
     node_id leader = atomic_load(&slot_0->holds) ? slot_0->leader : slot_0->reported_leader;
     if (leader != 0 && node_peer_is_up(node, leader))
         return false;
 
     /* A node that is the only member makes every new table itself. */
-    if (node->peers_count <= 1)
+    if (node->peers_count <= 1) /* the peers include this node */
         return false;
 
     /* The table must be newer than this node's, and must list its sender. */
@@ -429,7 +433,8 @@ void member_handle_announcement(struct group *group, struct node_call *call)
         return;
     }
 
-    table.revision = has_table ? revision : 0; /* an encoded table does not include its revision */
+    /* An encoded table does not include its revision. For the functions below, 0 means that no table was sent. */
+    table.revision = has_table ? revision : 0;
 
     /* A blank node takes the announcement as an invitation to join the cluster, and sends no report. */
     if (members_is_blank(node)) {

@@ -56,8 +56,8 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
                   struct node_leader_plan *plan)
 {
     while (plan->moves_count < moves_max) {
-        /* Find the move with the greatest gain, which is the difference between the numbers of slots that the two
-         * nodes lead. A gain of 1 would only swap these numbers. */
+        /* Find the move with the greatest gain: how many more slots the old leader leads than the new one. The gain
+         * must exceed 1. For nodes that lead 5 and 3 slots, a move gives 4 and 4; for 4 and 3, it would only swap. */
         uint32_t best_slot = 0, best_gain = 1;
         uint8_t best_to = BALANCE_NO_NODE;
         for (uint32_t i = 0; i < slots_count; i++) {
@@ -83,7 +83,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
         from->after--;
         to->after++;
         capacity[best_to]--;
-        slots[best_slot].leader = BALANCE_NO_NODE; /* one move per slot */
+        slots[best_slot].leader = BALANCE_NO_NODE; /* later rounds skip the slot, so it moves only once */
     }
 }
 
@@ -188,7 +188,7 @@ static uint32_t capacity_of(const struct node *node, const struct peer *peer)
     if (!is_steadily_up(node, peer) || !is_backoff_over(node, notes))
         return 0;
 
-    /* After a failure, the peer gets one slot as a trial. */
+    /* If the last transfer to the peer has failed, it gets one slot as a trial. Otherwise there is no limit. */
     return notes->transfer_backoff_ms != 0 ? 1 : UINT32_MAX;
 }
 
@@ -231,8 +231,8 @@ bool balance_hand_over(struct group *group, node_id to)
     if (raft_transfer(group->raft, to) != OK)
         return false; /* the callers try again in a second */
 
-    membership_of(group)->handed_to = to;
-    group_mark_dirty(group);
+    membership_of(group)->handed_to = to; /* check_transfer_results will look whether that node has taken over */
+    group_mark_dirty(group);              /* so that Raft's packets are sent */
     return true;
 }
 
@@ -266,11 +266,11 @@ static bool count_leaders(const struct node *node, struct balance_slot *slots, s
         const struct group *group = &node->groups[i];
         bool has_replica = atomic_load(&group->holds);
 
-        /* Without a replica of the slot, this node knows its leader only from other nodes (reported_leader). During
-         * a change of leader, which began at handover_ms, they briefly name none. The new leader's count would then
-         * be too low, and it would be given too many slots.
+        /* Without a replica of the slot, this node learns its leader only from other nodes (reported_leader). While
+         * the leader changes, they report none; handover_ms is when that began. The slot would be missing from its new
+         * leader's count, so that node would be given too many slots.
          *
-         * So give up for now. If no leader is named for a few seconds (UP_MS), the slot counts for no node. */
+         * So wait for the report, but only for a few seconds (UP_MS). After that, the slot counts for no node. */
         bool is_unreported = !has_replica && group->reported_leader == 0;
         bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
         if (is_unreported && is_recent)

@@ -83,6 +83,7 @@ static enum err save_membership(struct node *node, const struct cluster_identity
     struct buf encoded = BUF_INIT;
     struct store_batch *batch = store_batch_new(node->store);
 
+    /* The store has the provisional id of the blank node. The cluster may have given the node another one. */
     if (store_identity(node->store)->node_id != node->options.id)
         store_put_node_id(batch, node->store, node->options.id);
     cluster_identity_encode_row(&encoded, identity, first);
@@ -116,6 +117,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
 
     struct membership *membership = node->membership;
     struct why why = {0};
+    /* Set the id first, because save_membership stores it. */
     set_id(node, id);
     enum err err = save_membership(node, identity, first, table, &why);
     if (err == OK) {
@@ -243,9 +245,9 @@ static bool is_peer_blank(const struct node *node, node_id id)
     return notes_of(node, node_find_peer(node, id))->is_blank;
 }
 
-/* Returns a node of 'cluster.members' that prevents a new cluster from beginning: it is not connected, or it has
- * data (then *ret_has_data is set). Returns 0 if all are connected and blank. A running node also blocks if its own
- * 'cluster.members' lacks this node, because it then does not connect. */
+/* Returns a node of 'cluster.members' that prevents a new cluster from beginning, or 0 if all are connected and blank.
+ * Prefers a node that has data, and then sets *ret_has_data. Otherwise returns a node that is not connected: it may be
+ * down, or its own 'cluster.members' may lack this node. */
 static node_id find_blocking_node(const struct node *node, bool *ret_has_data)
 {
     node_id missing = 0;
@@ -285,7 +287,7 @@ static void create_cluster(struct node *node)
     bool is_placed = placement_plan(&first, node->options.slot_count);
     assert(is_placed);
 
-    /* The first table is also the current one. */
+    /* The first table is also the current one. join_cluster keeps both, so it needs two copies. */
     members_copy(&first, &table);
     join_cluster(node, node->options.id, &identity, &first, &table);
     members_done(&first);
@@ -299,12 +301,12 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool blocke
 {
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, blocking_id);
-    /* Choose the most specific reason. ERR_NEW_DIRECTORY means that a peer has refused this node, because it knows
-     * this node's name with another data directory. directory_refusal_text is that peer's explanation. Names and reasons are cut
-     * to fit into `text`. */
+    /* Choose the most specific reason. ERR_NEW_DIRECTORY means that a peer has refused this node, because the peer
+     * knows this node's name with another data directory. Names and reasons are cut to fit into `text`. */
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->directory_refusal_text);
     } else if (node->membership->growth.caller_name[0] != 0 && !blocker_has_data) {
+        /* Only the caller shows that a cluster exists. If a listed node has data, the advice below applies instead. */
         (void)snprintf(text, sizeof(text),
                        "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
                        "begins. To give up that data, stop its nodes and restart this one",
@@ -392,9 +394,8 @@ enum err offer_save(struct node *node, struct bytes encoded_identity, struct mem
     if (err != OK)
         return err;
 
-    /* The invitation has up to two member tables: received.first, which was decoded with the identity, and the current
-     * `table`, whose revision is 0 if it was not sent. This node must be in the newer one. The search by name only
-     * prefers a row with this incarnation, so the row that it finds must still be checked. */
+    /* Find this node's row in the newer of the two tables. If no row has both its name and its incarnation,
+     * members_find_named returns a row with just the name, so the data directory must still be checked. */
     uint64_t incarnation = store_identity(node->store)->incarnation;
     const struct members *newest = table->revision > 0 ? table : &received.first;
     const struct members_row *self = members_find_named(newest, node->options.name, incarnation);
@@ -420,7 +421,7 @@ enum err offer_save(struct node *node, struct bytes encoded_identity, struct mem
     const struct members_row *founder = members_find(&received.first, received.id);
     bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
     if (!is_founder)
-        members_done(&received.first);
+        members_done(&received.first); /* leaves an empty table */
 
     offer_clear(offer);
     *offer = received;

@@ -195,7 +195,7 @@ static enum err add_member(const struct node *node, struct node_member_change *c
     return OK;
 }
 
-/* Marks the member as draining, so that its slots move to other nodes. edit_row calls this function and the next. */
+/* Marks the member as draining, so that its slots move to other nodes. */
 static enum err drain(struct members_row *row, struct why *why)
 {
     if (row->state == MEMBERS_DRAINING) {
@@ -230,12 +230,12 @@ static enum err edit_row(struct members *table, node_id id, enum err (*edit)(str
     return edit(row, why);
 }
 
-/* Lets the member `id` take over from `old`, which has the same name. `old` is a row of the current table, so it has
- * the state from before the change. In `next`, `id` gets the state and the slots of `old`, and its zone if `id` has
- * none.
+/* Lets the member `id` take over from `old`, a member with the same name that is down. In `next`, `id` gets the slots
+ * of `old`, its state (so a draining node stays draining), and its zone if `id` has none. `old` must be a row of the
+ * current table, because `next` may already mark that member as leaving.
  *
- * Other changes spread the slots over all nodes anew (place_slots). That could move replicas to other nodes, which may
- * have lost their disks too. So here only the replicas of `old` move. */
+ * This is used instead of place_slots, which spreads all slots anew. That could move replicas to other nodes that have
+ * lost their disks too. */
 static void inherit_slots(const struct node *node, const struct members_row *old, struct members *next, node_id id)
 {
     assert(old->id != id);
@@ -257,8 +257,8 @@ bool change_update_row(const struct node *node, struct members_row *row)
     if (peer == NULL)
         return false;
 
-    /* Another node's values come from its handshake. This node has a struct peer too, which supplies its HTTP address.
-     * Its other values come from its options and store. */
+    /* `peer` has what another node has said in its handshake, so nothing is known until it has connected. If the row is
+     * this node's own, `peer` has only the HTTP address, and the rest comes from the options and the store. */
     bool is_self = row->id == node->options.id;
     bool has_connected = is_self || peer->incarnation != 0;
     if (!has_connected)
@@ -471,7 +471,8 @@ static enum err check_quorums(const struct node *node, const struct members *fro
                               struct why *why)
 {
     for (slot_id slot = 0; slot < to->places_count; slot++) {
-        /* The slot's present voters must commit its move. */
+        /* The slot's present voters must commit its move. They are its nodes in `from`, unless an earlier operation is
+         * still moving the slot there from its old place. */
         if (slot < from->places_count) {
             bool can_commit = has_majority_up(node, &from->places[slot]) || has_majority_in_old_place(node, slot);
             if (!can_commit)
@@ -530,7 +531,8 @@ static enum err check_clocks(const struct node *node, const struct members *from
     if (after.up > after.down)
         return OK;
 
-    /* A cluster that lacks a majority already may make any change that does not make this worse. */
+    /* A cluster that lacks a majority already may make any change that does not make this worse. For example, with 2
+     * nodes up and 3 down, it may remove one that is down, but not one that is up. */
     int margin_before = before.up - before.down;
     int margin_after = after.up - after.down;
     bool is_worse = margin_after < margin_before;
@@ -567,8 +569,8 @@ static enum err check_no_running_operation(const struct node *node, const struct
     if (change->dry_run || is_allowed_during_operation(node, change))
         return OK;
 
-    /* If no operation is running or being undone, no slot is moving. The count below cannot replace this test: a new
-     * leader of slot 0 counts every slot as moving until the other nodes have reported to it. */
+    /* Slots move only while an operation is running, or back after it was cancelled. In the other states, do not rely
+     * on moving_count below: a new leader of slot 0 counts every slot as moving until the other nodes have reported. */
     if (operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE)
         return OK;
 
@@ -641,7 +643,8 @@ static void place_slots(const struct node *node, struct members *next)
     assert(is_placed);
 }
 
-/* Applies the change to the rows and the places of `next`, and records it there as a running operation. */
+/* Applies the change to the rows and the places of `next`, and records it there as a running operation. A cancel, and
+ * the finalizing of an upgrade, are applied but start no operation. */
 static enum err apply_change(const struct node *node, struct node_member_change *change, struct members *next,
                              struct why *why)
 {
@@ -716,7 +719,8 @@ static bool may_have_unapplied_table(const struct node *node)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* Only leaders propose tables. Those of earlier leaders are applied once an entry of the current term is. */
+    /* An earlier leader may have left a table in the log. Entries are applied in order, so that table is applied if the
+     * last applied entry is from the current term. */
     bool has_applied_earlier_terms = raft_term_at(group->raft, group->applied) == status.term;
 
     /* This leader remembers where its own last table is in the log. */
@@ -829,7 +833,7 @@ void member_change(struct group *group, struct node_call *call)
     struct node *node = group->node;
     struct node_member_change change;
 
-    /* route_to_leader takes over the call unless this node leads slot 0. */
+    /* `group` is slot 0. Unless this node leads it, route_to_leader takes over the call and returns true. */
     if (route_to_leader(group, call))
         return;
     if (!placement_read_change(blob_bytes(call->command), &change)) {
@@ -843,7 +847,8 @@ void member_change(struct group *group, struct node_call *call)
         return;
     }
 
-    /* The next table must be built on the newest one. */
+    /* The next table must be built on the newest one. So load the last applied table, and postpone the call if the log
+     * may have a newer one. */
     table_refresh(node);
     if (may_have_unapplied_table(node)) {
         route_postpone_or_fail(group, call, ERR_CONFIG_PENDING,
@@ -860,8 +865,9 @@ void member_change(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Before a node is added, a probe checks which node listens at its address (probe.c). The answer to the probe
-     * brings the call here again, and probe_start then returns false. */
+    /* A call that adds a node passes through this function twice. The first time, probe_start keeps the call, and
+     * connects to the new address to check which node listens there (probe.c). After the answer, this function runs
+     * again with the same call, and probe_start returns false. */
     bool awaits_probe = change.what == NODE_MEMBER_ADD && probe_start(node, call, &change);
     if (!awaits_probe)
         propose_and_answer(group, call, &change, &next);
@@ -925,8 +931,9 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     if (!members_is_live(members_find(table, node->options.id)))
         return why_set(why, ERR_CONFLICT, "the member table does not have this node as a member");
 
-    /* A cluster of one node may not have recorded that node's incarnation yet. Record it before others join. */
     copy_as_next_revision(node, &next);
+
+    /* So far this node may have been alone, with no incarnation in its row. Record it before others join. */
     (void)change_update_row(node, members_find(&next, node->options.id));
 
     /* Add a row for each chosen node whose name is new to the table. */
@@ -963,7 +970,7 @@ static bool end_operations_if_settled(const struct node *node, struct members *n
         struct members_row *row = &next->rows[i];
         if (row->state == MEMBERS_LEAVING) {
             row->state = MEMBERS_REMOVED;
-            row->address[0] = row->http_address[0] = 0;
+            row->address[0] = row->http_address[0] = 0; /* the row stays, so that its id is never reused */
             has_changed = true;
         }
     }

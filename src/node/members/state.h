@@ -61,7 +61,7 @@ struct peer_notes {
     bool needs_probe;             /* a handshake has failed since replace.c last probed the peer's address */
     bool has_new_directory;       /* this node refused the peer, which it knows with another data directory */
     uint64_t transfer_failed_ms;  /* when a leadership transfer to the peer last failed; 0: never */
-    uint64_t transfer_backoff_ms; /* delay before the next transfer to the peer */
+    uint64_t transfer_backoff_ms; /* delay from then to the next transfer; 0 again once one succeeds */
 };
 
 /* An invitation: the identity and tables that a cluster has sent to this blank node. */
