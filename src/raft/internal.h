@@ -84,11 +84,11 @@ struct raft {
     /* The current time in ticks. In the other *_tick fields, 0 means never. */
     uint64_t tick;
     uint64_t leader_tick; /* when this node last heard from a leader, or was the leader */
-    /* These measure how stale a local read can be. current_tick is the last time at which the applied state is known
+    /* These measure how stale a local read can be. up_to_date_tick is the last time at which the applied state is known
      * to have included every committed entry. A heartbeat has shown that awaited_index covers all entries committed
-     * at awaited_tick, so current_tick advances to awaited_tick once that index is applied. A leader computes the
-     * value on demand (state_current_tick). */
-    uint64_t current_tick, awaited_tick;
+     * at awaited_tick, so up_to_date_tick advances to awaited_tick once that index is applied. A leader computes the
+     * value on demand (state_up_to_date_tick). */
+    uint64_t up_to_date_tick, awaited_tick;
     raft_index awaited_index;
     uint32_t election_elapsed, election_timeout;
     uint32_t pinned_timeout; /* election timeout that a test has set; 0: random */
@@ -105,7 +105,7 @@ struct raft {
     uint32_t peers_count;
     bool replicate_wanted; /* the next raft_take_update checks each peer for APPENDs to send */
     bool owes_commit;      /* with options.lazy_commit: some follower was not sent the newest commit index */
-    bool sends_commit;     /* the next update sends the newest commit index */
+    bool must_send_commit; /* the next update sends the newest commit index */
     /* The next update lists the peers that need an install. */
     bool installs_due;
     node_id transfer_to; /* the target of the running transfer of leadership; 0: none */
@@ -127,7 +127,7 @@ struct raft {
     bool installing;
     struct raft_install install; /* the running install */
     /* an update has reported `install` to the driver; false from a restart until the next offer */
-    bool install_is_reported;
+    bool driver_knows_install;
     uint64_t install_last_session; /* highest session accepted in install_last_term */
     raft_term install_last_term;
 
@@ -157,7 +157,7 @@ uint64_t out_ticket_of(const struct raft *raft, raft_index index);
 void state_set_leader(struct raft *raft, node_id leader);
 void state_set_vote(struct raft *raft, node_id vote);
 void state_become_follower(struct raft *raft, raft_term term, node_id leader);
-void state_become_candidate(struct raft *raft, bool pre);
+void state_become_candidate(struct raft *raft, bool is_prevote);
 void state_become_leader(struct raft *raft);
 void state_reset_timer(struct raft *raft);
 /* Records that a packet of the leader has arrived: follows its sender, and resets the election timer. */
@@ -165,8 +165,8 @@ void state_hear_leader(struct raft *raft, const struct raft_packet *packet);
 /* Whether this node leads, or has heard from the leader within the shortest election timeout. */
 bool state_leader_is_fresh(const struct raft *raft);
 /* Returns the last tick at which the applied state included every entry committed in the group; 0: unknown. */
-uint64_t state_current_tick(const struct raft *raft);
-/* Uses the commit index of a heartbeat to advance raft->current_tick, now or once that index is applied. */
+uint64_t state_up_to_date_tick(const struct raft *raft);
+/* Uses the commit index of a heartbeat to advance raft->up_to_date_tick, now or once that index is applied. */
 void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat);
 void state_applied(struct raft *raft); /* call it after raft->applied has increased */
 void state_set_commit(struct raft *raft, raft_index commit);

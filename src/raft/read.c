@@ -202,7 +202,7 @@ enum err recv_read(struct raft *raft, const struct raft_packet *packet)
         answer_read(raft, &wait, raft->commit, OK);
         /* The follower serves the read only after it has applied the log up to this index. For that, its own commit
          * index must advance, so have the next update send it the leader's. */
-        raft->sends_commit = raft->replicate_wanted = true;
+        raft->must_send_commit = raft->replicate_wanted = true;
         return OK;
     }
 

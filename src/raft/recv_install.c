@@ -99,7 +99,7 @@ static void accept_offer(struct raft *raft, const struct raft_packet *packet)
     raft->install_last_session = packet->install.session;
 
     /* The next update, whose ticket is raft->seq + 1, makes the driver store the marker and fetch the rows. */
-    raft->install_is_reported = true;
+    raft->driver_knows_install = true;
     out->install_begins = true;
     out->install = packet->install;
 
@@ -137,10 +137,10 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
     state_hear_leader(raft, packet);
 
     /* The leader has repeated the offer of the running install, so repeat the reply. If this node has restarted during
-     * the install, the driver has not been told of it since (install_is_reported). Then accept the offer again, which
+     * the install, the driver has not been told of it since (driver_knows_install). Then accept the offer again, which
      * makes the driver continue after the last stored row. */
     if (raft->installing && raft->install.session == offer->session) {
-        if (!raft->install_is_reported) {
+        if (!raft->driver_knows_install) {
             accept_offer(raft, packet);
             return OK;
         }

@@ -135,17 +135,17 @@ static void send_append(struct raft *raft, struct progress *p, raft_index first,
 
 /* Chooses the entries of an APPEND that begins at `first`, and returns the last of them. They have at most `budget`
  * bytes, unless the first alone is larger. Stores their size in *ret_bytes. The sizes of applied entries (those up
- * to log.floor) are unknown: *ret_known is then false, and *ret_bytes is the whole budget. */
+ * to log.floor) are unknown: *ret_is_size_known is then false, and *ret_bytes is the whole budget. */
 static raft_index plan_append(const struct raft *raft, raft_index first, uint32_t budget, uint64_t *ret_bytes,
-                              bool *ret_known)
+                              bool *ret_is_size_known)
 {
     raft_index last = raft->log.last;
     if (last - first >= raft->options.append_max_entries)
         last = first + raft->options.append_max_entries - 1;
 
-    *ret_known = first > raft->log.floor;
+    *ret_is_size_known = first > raft->log.floor;
     *ret_bytes = budget;
-    if (*ret_known) {
+    if (*ret_is_size_known) {
         last = raft_log_fit(&raft->log, first, last, budget);
         *ret_bytes = raft_log_bytes(&raft->log, /* after */ first - 1, last);
     }
@@ -195,8 +195,8 @@ static void stream_entries(struct raft *raft, struct progress *p)
 
     /* The peer lacks only the new commit index, so send it in an APPEND without entries. With the option lazy_commit,
      * the leader instead sets owes_commit and waits, because new entries may soon carry the index anyway.
-     * raft_send_commit ends that wait by setting sends_commit. */
-    if (!raft->options.lazy_commit || raft->sends_commit)
+     * raft_send_commit ends that wait by setting must_send_commit. */
+    if (!raft->options.lazy_commit || raft->must_send_commit)
         send_append(raft, p, p->next, p->next - 1, /* bytes_max */ 0);
     else
         raft->owes_commit = true;
@@ -229,7 +229,7 @@ void replicate_all(struct raft *raft)
             replicate_peer(raft, &raft->peers[i]);
 
     /* A request to send the commit index even without entries holds for only one update. */
-    raft->sends_commit = false;
+    raft->must_send_commit = false;
 }
 
 bool raft_owes_commit(const struct raft *raft)
@@ -240,7 +240,7 @@ bool raft_owes_commit(const struct raft *raft)
 void raft_send_commit(struct raft *raft)
 {
     if (raft->owes_commit)
-        raft->sends_commit = raft->replicate_wanted = true;
+        raft->must_send_commit = raft->replicate_wanted = true;
 }
 
 void replicate_need_install(struct raft *raft, struct progress *p, bool must_be_full)

@@ -5,7 +5,7 @@
  * - The hard state is the term and the vote. hard_dirty means that no write of their latest values has begun.
  * - The *_changed flags tell the driver (src/node, which does all I/O) what is new.
  * - The log is known to equal the leader's up to the index `verified`.
- * - current_tick measures how stale a local read can be. It is the last time, in timer ticks, at which the applied
+ * - up_to_date_tick measures how stale a local read can be. It is the last time, in timer ticks, at which the applied
  *   state is known to have included every committed entry.
  * - `boot` is a node's start counter, which grows with each start of its process.
  * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
@@ -82,7 +82,7 @@ static void drop_leadership(struct raft *raft)
 
     raft->transfer_to = 0;
     raft->take_over_sent = raft->leaving = false;
-    raft->replicate_wanted = raft->installs_due = raft->owes_commit = raft->sends_commit = false;
+    raft->replicate_wanted = raft->installs_due = raft->owes_commit = raft->must_send_commit = false;
     raft->leader_tick = raft->tick; /* the time without a leader counts from now */
 
     read_refuse_all(raft);
@@ -95,9 +95,9 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
 {
     bool was_leader = raft->role == RAFT_LEADER;
 
-    /* A leader computes current_tick on demand from its peers' replies, but a follower keeps it in this field. So store
+    /* A leader computes up_to_date_tick on demand from its peers' replies, but a follower keeps it in this field. So store
      * it before the role changes. */
-    raft->current_tick = state_current_tick(raft);
+    raft->up_to_date_tick = state_up_to_date_tick(raft);
 
     if (term > raft->term)
         set_term(raft, term);
@@ -109,9 +109,9 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
     state_set_leader(raft, leader);
 }
 
-/* Begins a campaign: a pre-vote if `pre`, else an election in a new term. The campaign gets a new number, so that
+/* Begins a campaign: a pre-vote if `is_prevote`, else an election in a new term. The campaign gets a new number, so that
  * replies to earlier ones are ignored. The caller sends the requests. */
-void state_become_candidate(struct raft *raft, bool pre)
+void state_become_candidate(struct raft *raft, bool is_prevote)
 {
     assert(raft->role != RAFT_LEADER);
 
@@ -120,12 +120,12 @@ void state_become_candidate(struct raft *raft, bool pre)
     raft->campaign++;
 
     /* A pre-vote changes neither the term nor the vote (R7, thesis 9.6). */
-    if (!pre) {
+    if (!is_prevote) {
         set_term(raft, raft->term + 1);
         state_set_vote(raft, raft->self);
     }
 
-    set_role(raft, pre ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE);
+    set_role(raft, is_prevote ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE);
     state_reset_timer(raft);
 }
 
@@ -177,10 +177,10 @@ bool state_leader_is_fresh(const struct raft *raft)
 /* A follower returns the value that heartbeats have given it. So does a new leader, which may lack entries that
  * earlier leaders have committed, until it has applied an entry of its own term. From then on it counts as up to date
  * whenever a majority confirms its leadership. */
-uint64_t state_current_tick(const struct raft *raft)
+uint64_t state_up_to_date_tick(const struct raft *raft)
 {
     if (raft->role != RAFT_LEADER || raft_log_term(&raft->log, raft->applied) != raft->term)
-        return raft->current_tick;
+        return raft->up_to_date_tick;
     return replicate_confirmed_tick(raft);
 }
 
@@ -188,7 +188,7 @@ uint64_t state_current_tick(const struct raft *raft)
  * leader returns that tick in the next heartbeat, as `echo`.
  *
  * For example, a heartbeat with echo 100 and commit index 7 was sent after this node's tick 100. So once entry 7 is
- * applied, this node has everything that was committed at tick 100, and current_tick becomes 100. */
+ * applied, this node has everything that was committed at tick 100, and up_to_date_tick becomes 100. */
 void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
 {
     uint64_t tick = heartbeat->echo;
@@ -196,14 +196,14 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
         return; /* the tick is from before a restart of this node */
     if (heartbeat->flags & RAFT_UNCONFIRMED)
         return; /* the sender is not sure that its commit index is the latest */
-    if (tick <= raft->current_tick || tick > raft->tick)
+    if (tick <= raft->up_to_date_tick || tick > raft->tick)
         return; /* the tick is no news, or lies in the future */
 
-    /* If the commit index is not applied yet, save it and the tick in awaited_*. state_applied sets current_tick when
+    /* If the commit index is not applied yet, save it and the tick in awaited_*. state_applied sets up_to_date_tick when
      * it reaches that index. Do not replace an index that is already awaited: if each heartbeat raised it, a replica
      * that always lags a little would never reach it. */
     if (raft->applied >= heartbeat->commit) {
-        raft->current_tick = tick;
+        raft->up_to_date_tick = tick;
         raft->awaited_tick = 0;
     } else if (raft->awaited_tick == 0) {
         raft->awaited_tick = tick;
@@ -212,12 +212,12 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
 }
 
 /* Called after raft->applied has increased. state_hear_commit has noted that awaited_index covers all entries that
- * were committed at awaited_tick (0: nothing is noted). Once that index is applied, current_tick advances. */
+ * were committed at awaited_tick (0: nothing is noted). Once that index is applied, up_to_date_tick advances. */
 void state_applied(struct raft *raft)
 {
     if (raft->awaited_tick == 0 || raft->applied < raft->awaited_index)
         return;
-    raft->current_tick = raft->awaited_tick;
+    raft->up_to_date_tick = raft->awaited_tick;
     raft->awaited_tick = 0;
 }
 
