@@ -12,7 +12,7 @@
 #include "sys/random.h"
 
 /* The size of the log's first file, the size to which later files grow, and the assumed block size of the disk. */
-enum { FIRST_BYTES = 1 << 20, MOST_BYTES = 16 << 20, BLOCK_BYTES = 4096 };
+enum { FIRST_FILE_BYTES = 1 << 20, MAX_FILE_BYTES = 16 << 20, BLOCK_BYTES = 4096 };
 /* Disk space that the log leaves free, because the node cannot start unless RocksDB can write its own log and
  * options files. */
 enum { RESERVE_BYTES = 3 << 20 };
@@ -173,8 +173,10 @@ static const struct raftlog_files_ops dir_ops = {
 struct raftlog_files *raftlog_dir_new(const char *dir)
 {
     struct raftlog_dir *ret = alloc_zero(sizeof(*ret));
-    ret->files = (struct raftlog_files){
-        .ops = &dir_ops, .first_bytes = FIRST_BYTES, .most_bytes = MOST_BYTES, .block_bytes = BLOCK_BYTES};
+    ret->files = (struct raftlog_files){.ops = &dir_ops,
+                                        .first_file_bytes = FIRST_FILE_BYTES,
+                                        .max_file_bytes = MAX_FILE_BYTES,
+                                        .block_bytes = BLOCK_BYTES};
     ret->path = alloc_string(dir);
     return &ret->files;
 }

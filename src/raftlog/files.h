@@ -16,8 +16,8 @@ struct raftlog_file; /* an open file, defined by each implementation */
 struct raftlog_files {
     const struct raftlog_files_ops *ops;
     bool read_only; /* set by raftlog_open */
-    /* The size of the first file. Each later file is twice as large, up to most_bytes. Multiples of 4096. */
-    uint32_t first_bytes, most_bytes;
+    /* The size of the first file. Each later file is twice as large, up to max_file_bytes. Multiples of 4096. */
+    uint32_t first_file_bytes, max_file_bytes;
     uint32_t block_bytes; /* block size of the file system; at most 4096 */
 };
 

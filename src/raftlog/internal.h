@@ -51,7 +51,7 @@ void record_put_seal(struct raftlog_batch *batch);
 /* Appends the END record. The batch then has its final size. */
 void record_put_end(struct raftlog_batch *batch);
 /* Returns the checksum of a write so far (write_crc), extended by the checksum of its next record (crc). */
-uint32_t record_sum(uint32_t write_crc, uint32_t crc);
+uint32_t record_extend_write_crc(uint32_t write_crc, uint32_t crc);
 /* Makes a batch ready to be written at `place`: fills in its START record, and each record's checksum and tag. Call
  * record_put_end first.
  * secret: the segment's random number. The checksums depend on it, and the tag is its low half.
@@ -60,7 +60,7 @@ uint32_t record_sum(uint32_t write_crc, uint32_t crc);
  * Returns the checksum of the batch's last record, which is the chain for the next batch. */
 uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain);
 /* Appends the header of a segment to buf. */
-void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner);
+void record_put_segment_header(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner);
 /* Returns the owner field of a segment header, which identifies the data directory, or 0 if its two copies differ.
  * The field has no checksum. */
 uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES]);
@@ -99,11 +99,11 @@ struct segment {
     struct raftlog_file *file; /* owned */
     /* number is in the file's name. generation is the segment's position in the log; a reused file gets a new one. */
     uint32_t number, generation;
-    uint64_t secret;  /* random; changes when the file is reused */
-    uint64_t bytes;   /* size of the file */
-    uint32_t entries; /* number of entries here that are still part of a slot's log */
-    uint32_t readers; /* reads in progress; the segment is not removed while there are any */
-    uint32_t origin;  /* for a reused file, which may still hold old bytes: its first generation; else 0 */
+    uint64_t secret;      /* random; changes when the file is reused */
+    uint64_t bytes;       /* size of the file */
+    uint32_t entries;     /* number of entries here that are still part of a slot's log */
+    uint32_t readers;     /* reads in progress; the segment is not removed while there are any */
+    uint32_t reused_from; /* for a reused file, which may still hold old bytes: its first generation; else 0 */
 };
 
 struct raftlog {
@@ -119,22 +119,22 @@ struct raftlog {
     struct raftlog_batch first_write; /* the first write of the next segment; see prepare_segment */
     uint64_t durable;                 /* the log is synced up to this place */
     uint32_t end;                     /* offset of the next write in the last segment */
-    /* chain: the checksum of the last record, which the next write repeats. next_number: the number in the name of
+    /* chain: the checksum of the last record, which the next write repeats. next_file_number: the number in the name of
      * the next new file. */
-    uint32_t chain, next_number;
-    int64_t movable_bytes;  /* how much raftlog_move may still write; ordinary writes increase it */
+    uint32_t chain, next_file_number;
+    int64_t move_budget_bytes; /* how much raftlog_move may still write; ordinary writes increase it */
     uint32_t renew_through; /* a renewal (raftlog_renew) deletes, and never reuses, the files up to this generation */
     uint64_t renewed_bytes; /* bytes that the last renewal has written so far */
-    bool is_renewing;       /* the renewal has paused, and needs raftlog_continue_renewal */
+    bool is_renewal_paused; /* the renewal has paused, and needs raftlog_continue_renewal */
     bool is_sealed;         /* the last segment is complete, so the next write begins a new one */
     struct segment spare;   /* the file for the next segment; spare.file is NULL if there is none */
     struct buf strays;      /* owned; the numbers (uint32_t) of files that are not part of the log */
 
     /* A change of the fields below needs both write_lock and lock. Either lock is enough to read them. */
     struct mutex lock;
-    uint32_t spare_origin;    /* `origin` of the spare file; 0 if there is none, or if it is new */
-    struct slot_log *slots;   /* owned */
-    struct segment *segments; /* owned; their generations are consecutive */
+    uint32_t spare_reused_from; /* `reused_from` of the spare file; 0 if there is none, or if it is new */
+    struct slot_log *slots;     /* owned */
+    struct segment *segments;   /* owned; their generations are consecutive */
     uint32_t segments_count, segments_capacity;
 };
 

@@ -88,7 +88,7 @@ static bool apply_next_write(struct load *load, bool *ret_is_seal)
 
     /* Apply nothing until the whole write has been verified, because it is atomic. */
     while (record.kind != RECORD_END) {
-        checksum = record_sum(checksum, record.crc);
+        checksum = record_extend_write_crc(checksum, record.crc);
         end += record.size;
         if (!parse_at(load, end, &record))
             return false;
@@ -215,8 +215,8 @@ static int by_generation(const void *left, const void *right)
     return (a->generation > b->generation) - (a->generation < b->generation);
 }
 
-/* Closes a file that is not part of the log, and lists it for raftlog_sweep to delete. */
-static void discard_file(struct raftlog *log, const struct segment *segment)
+/* Closes a file that is not part of the log, and lists it for raftlog_delete_stray_files to delete. */
+static void set_aside_file(struct raftlog *log, const struct segment *segment)
 {
     log->files->ops->close(segment->file);
     buf_append(&log->strays, &segment->number, sizeof(segment->number));
@@ -248,7 +248,7 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     segment.generation = record_get_generation(head, &segment.secret, &is_damaged);
     if (is_damaged) {
         *has_damaged_header = true;
-        discard_file(log, &segment);
+        set_aside_file(log, &segment);
         return OK;
     }
 
@@ -262,15 +262,15 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
 
 /* Takes the first `count` segments out of the list, and discards their files. These are not part of the log: for
  * example a file that waits for reuse, or files whose removal was interrupted. */
-static void discard_first_segments(struct raftlog *log, uint32_t count)
+static void set_aside_first_segments(struct raftlog *log, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        discard_file(log, &log->segments[i]);
+        set_aside_file(log, &log->segments[i]);
     log->segments_count -= count;
     memmove(log->segments, log->segments + count, log->segments_count * sizeof(*log->segments));
 }
 
-/* Opens all files of the log, in any order. Sets log->next_number above their numbers, and sets
+/* Opens all files of the log, in any order. Sets log->next_file_number above their numbers, and sets
  * *ret_has_damaged_header if a file has a damaged header. */
 static enum err open_segments(struct raftlog *log, bool *ret_has_damaged_header, struct why *why)
 {
@@ -280,8 +280,8 @@ static enum err open_segments(struct raftlog *log, bool *ret_has_damaged_header,
         uint32_t number;
         memcpy(&number, numbers.data + at, sizeof(number));
         err = open_segment(log, number, ret_has_damaged_header, why);
-        if (number >= log->next_number)
-            log->next_number = number + 1;
+        if (number >= log->next_file_number)
+            log->next_file_number = number + 1;
     }
     buf_done(&numbers);
     return err;
@@ -294,7 +294,7 @@ static void discard_unused_last_segment(struct raftlog *log)
 {
     if (log->segments_count == 0 || log->end > SEGMENT_HEAD_BYTES)
         return;
-    discard_file(log, &log->segments[--log->segments_count]);
+    set_aside_file(log, &log->segments[--log->segments_count]);
     log->is_sealed = log->segments_count > 0; /* a segment is sealed before the next one begins */
 }
 
@@ -307,7 +307,7 @@ static enum err discard_or_refuse_foreign_log(struct raftlog *log, struct why *w
             return why_set(why, ERR_WRONG_IDENTITY,
                            "'log' has files of another data directory: put back the 'log' directory of this one");
 
-    discard_first_segments(log, log->segments_count);
+    set_aside_first_segments(log, log->segments_count);
     log->is_sealed = false;
     return OK;
 }
@@ -325,7 +325,7 @@ static void keep_consecutive_segments(struct raftlog *log)
         first--;
     if (log->segments[first].generation == 0) /* no file is in use */
         first++;
-    discard_first_segments(log, first);
+    set_aside_first_segments(log, first);
 }
 
 /* Loads the newest segment and the older ones with consecutive generations. Other files are not part of the log. */

@@ -38,10 +38,10 @@ enum {
     ZONE_BLOCKS = 16,
     WASTED_FILES_MAX = 4,     /* the number of segments that the log may waste before entries are moved */
     SEAL_BYTES = 80,          /* the size of the write that seals a segment */
-    READ_BYTES = 1024,        /* the size of the first read of a record */
+    FIRST_READ_BYTES = 1024,  /* the size of the first read of a record */
     CHUNK_BYTES = 16384,      /* a move reads a segment in units of this size; see read_chunks */
     BATCHES_PER_SEGMENT = 16, /* a move writes a batch when it has this share of a full segment */
-    PLACES_MIN = 16           /* the least free space, in elements, that fit_places leaves */
+    PLACES_MIN = 16           /* the least free space, in elements, that resize_places leaves */
 };
 
 /* ---- the index ------------------------------------------------------------------------------ */
@@ -94,7 +94,7 @@ static void replace_place(struct raftlog *log, struct slot_log *slot, uint64_t i
 
 /* Moves the used elements of a slot's array of places to its front, and resizes it to their number plus an eighth.
  * Doubling would waste too much memory, because a busy node has millions of entries. */
-static void fit_places(struct slot_log *slot)
+static void resize_places(struct slot_log *slot)
 {
     if (slot->first > 0)
         memmove(slot->places, slot->places + slot->first, slot->count * sizeof(*slot->places));
@@ -107,7 +107,7 @@ static void fit_places(struct slot_log *slot)
 static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t place)
 {
     if (slot->first + slot->count == slot->capacity)
-        fit_places(slot);
+        resize_places(slot);
 
     uint64_t *at = &slot->places[slot->first + slot->count++];
     *at = 0; /* the new element has no old place for set_place to release */
@@ -173,7 +173,7 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
 
     /* Give back the memory if more than half of the array is unused. */
     if (slot->capacity / 2 > slot->count + PLACES_MIN)
-        fit_places(slot);
+        resize_places(slot);
 }
 
 /* Detects that damage has destroyed the record of a cut. Called for each record of the slot, with the record's
@@ -331,10 +331,11 @@ static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *wh
     struct segment *spare = &log->spare;
     enum err err = OK;
     if (spare->file == NULL) {
-        err = log->files->ops->open(log->files, log->next_number, /* creates */ true, &spare->file, &spare->bytes, why);
+        err = log->files->ops->open(log->files, log->next_file_number, /* creates */ true, &spare->file, &spare->bytes,
+                                    why);
         if (err != OK)
             return err;
-        spare->number = log->next_number++;
+        spare->number = log->next_file_number++;
     }
 
     if (spare->bytes >= bytes)
@@ -345,12 +346,12 @@ static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *wh
     return err;
 }
 
-/* Returns the normal size of the next segment: twice the last one, up to most_bytes. */
+/* Returns the normal size of the next segment: twice the last one, up to max_file_bytes. */
 static uint64_t next_segment_bytes(const struct raftlog *log)
 {
     const struct segment *last = last_segment(log);
-    uint64_t bytes = last == NULL ? log->files->first_bytes : last->bytes * 2;
-    return MIN(bytes, log->files->most_bytes);
+    uint64_t bytes = last == NULL ? log->files->first_file_bytes : last->bytes * 2;
+    return MIN(bytes, log->files->max_file_bytes);
 }
 
 /* Adds the state (term, vote, commit index) and the bounds (base, last index) of every slot in use to the batch. A
@@ -388,7 +389,7 @@ static enum err seal_last_segment(struct raftlog *log, struct why *why)
 }
 
 /* Whether the disk has space to extend the spare file to segment_bytes. */
-static bool has_space(const struct raftlog *log, uint64_t segment_bytes)
+static bool can_extend_spare(const struct raftlog *log, uint64_t segment_bytes)
 {
     return segment_bytes <= log->spare.bytes ||
            log->files->ops->has_space(log->files, segment_bytes - log->spare.bytes);
@@ -411,12 +412,12 @@ static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct 
     uint64_t needed_bytes = SEGMENT_HEAD_BYTES + log->first_write.records.len + write_bytes + SEAL_BYTES;
     while (bytes < needed_bytes)
         bytes *= 2;
-    while (bytes / 2 >= needed_bytes && bytes / 2 % PAGE_BYTES == 0 && !has_space(log, bytes))
+    while (bytes / 2 >= needed_bytes && bytes / 2 % PAGE_BYTES == 0 && !can_extend_spare(log, bytes))
         bytes /= 2;
 
-    enum err err = has_space(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
+    enum err err = can_extend_spare(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
 
-    /* has_space keeps some disk space free for the node's other files. If no segment fits otherwise, use that space,
+    /* can_extend_spare keeps some disk space free for the node's other files. If no segment fits otherwise, use that space,
      * but take only as many pages as this write needs. */
     if (err == ERR_DISK_FULL)
         err = extend_spare(log, (needed_bytes + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
@@ -427,7 +428,7 @@ static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct 
 static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct why *why)
 {
     struct segment *last = last_segment(log);
-    struct buf start = BUF_INIT;
+    struct buf file_start = BUF_INIT;
     uint32_t generation = last == NULL ? 1 : last->generation + 1;
 
     /* Allocate the new file before the seal, so that a full disk leaves the log unchanged. */
@@ -445,24 +446,24 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
         log->durable = place_of(generation, 0); /* the seal has synced everything before this segment */
         log->chain = record_finish(&log->first_write, place_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable,
                                    /* chain */ 0);
-        record_put_segment(&start, generation, secret, log->owner);
-        buf_append_bytes(&start, buf_bytes(&log->first_write.records));
-        err = log->files->ops->write(log->spare.file, buf_bytes(&start), /* offset */ 0, /* sync */ false, why);
+        record_put_segment_header(&file_start, generation, secret, log->owner);
+        buf_append_bytes(&file_start, buf_bytes(&log->first_write.records));
+        err = log->files->ops->write(log->spare.file, buf_bytes(&file_start), /* offset */ 0, /* sync */ false, why);
     }
 
     /* The spare file becomes the last segment. */
     if (err == OK) {
-        log->end = (uint32_t)start.len;
+        log->end = (uint32_t)file_start.len;
         log->is_sealed = false;
         log->spare.generation = generation;
         mutex_lock(&log->lock);
         raftlog_add_segment(log, &log->spare);
-        log->spare_origin = 0; /* there is no spare now */
+        log->spare_reused_from = 0; /* there is no spare now */
         mutex_unlock(&log->lock);
         log->spare = (struct segment){0};
     }
 
-    buf_done(&start);
+    buf_done(&file_start);
     return err;
 }
 
@@ -471,13 +472,13 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
  * renewal (raftlog_renew) requires its deletion. */
 static bool is_reusable(const struct raftlog *log, const struct segment *segment)
 {
-    return log->spare.file == NULL && segment->bytes == log->files->most_bytes &&
+    return log->spare.file == NULL && segment->bytes == log->files->max_file_bytes &&
            segment->generation > log->renew_through;
 }
 
 /* Takes the oldest segment out of the list, into *ret, if it has no entries and no readers, and is not the only one.
  * Returns whether it did. */
-static bool take_unneeded(struct raftlog *log, struct segment *ret)
+static bool pop_unneeded_segment(struct raftlog *log, struct segment *ret)
 {
     mutex_lock(&log->lock);
     bool is_unneeded = log->segments_count > 1 && log->segments[0].entries == 0 && log->segments[0].readers == 0;
@@ -486,14 +487,14 @@ static bool take_unneeded(struct raftlog *log, struct segment *ret)
 
         /* The file may be kept as the spare and reused. Its old entries then stay on the disk until they are
          * overwritten. raftlog_get_generations must report the oldest generation that is still on the disk, so save the
-         * file's first generation in `origin`. A file that was reused before has its origin already. */
-        if (ret->origin == 0)
-            ret->origin = ret->generation;
+         * file's first generation in `reused_from`. A file that was reused before has its reused_from already. */
+        if (ret->reused_from == 0)
+            ret->reused_from = ret->generation;
 
-        /* The caller makes a reusable file the spare, but only after the lock is released. Set spare_origin now, so
+        /* The caller makes a reusable file the spare, but only after the lock is released. Set spare_reused_from now, so
          * that raftlog_get_generations on another thread does not miss the file in between. */
         if (is_reusable(log, ret))
-            log->spare_origin = ret->origin;
+            log->spare_reused_from = ret->reused_from;
 
         log->segments_count--;
         memmove(log->segments, log->segments + 1, log->segments_count * sizeof(*log->segments));
@@ -513,22 +514,22 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     log->files->ops->close(spare.file);
     enum err err = log->files->ops->remove(log->files, spare.number, why);
 
-    /* raftlog_get_generations reports the oldest generation whose data may still be on disk. spare_origin was that
+    /* raftlog_get_generations reports the oldest generation whose data may still be on disk. spare_reused_from was that
      * generation for the deleted file, so clear it. */
     mutex_lock(&log->lock);
-    log->spare_origin = 0;
+    log->spare_reused_from = 0;
     mutex_unlock(&log->lock);
     return err;
 }
 
 /* Removes the oldest segments while they have no entries. Deletes their files, except one that can serve as the
  * spare. The records that removed or moved their entries must be durable. */
-static enum err remove_unneeded(struct raftlog *log, struct why *why)
+static enum err remove_unneeded_segments(struct raftlog *log, struct why *why)
 {
     static const uint8_t zero_header[SEGMENT_HEAD_BYTES];
     struct segment old;
     enum err err = OK;
-    while (err == OK && take_unneeded(log, &old)) {
+    while (err == OK && pop_unneeded_segment(log, &old)) {
         if (is_reusable(log, &old)) {
             log->spare = old; /* its header gets zeroed, so that raftlog_load ignores the file */
             err = log->files->ops->write(old.file, bytes_of(zero_header, sizeof(zero_header)), /* offset */ 0,
@@ -567,7 +568,7 @@ static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why 
     bool enters_zone = write_end / zone_bytes != log->end / zone_bytes;
     if (!is_short || !enters_zone)
         return OK;
-    if (last->origin != 0)
+    if (last->reused_from != 0)
         return OK; /* the file is reused, so its blocks have been written before */
 
     assert(block_bytes <= sizeof(zeros));
@@ -626,7 +627,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     if (!sync)
         return OK;
     log->durable = place + bytes;
-    return remove_unneeded(log, why);
+    return remove_unneeded_segments(log, why);
 }
 
 enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why)
@@ -634,14 +635,14 @@ enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sy
     assert(!log->read_only);
     mutex_lock(&log->write_lock);
     /* To limit the cost of moves, they may copy only as many bytes as ordinary writes have added. */
-    log->movable_bytes += (int64_t)batch->records.len;
+    log->move_budget_bytes += (int64_t)batch->records.len;
     enum err err = write_locked(log, batch, sync, why);
     mutex_unlock(&log->write_lock);
     raftlog_batch_clear(batch);
     return err;
 }
 
-void raftlog_pretend(struct raftlog *log, struct raftlog_batch *batch)
+void raftlog_apply_in_memory(struct raftlog *log, struct raftlog_batch *batch)
 {
     if (batch->count > 0) {
         record_put_end(batch);
@@ -681,8 +682,8 @@ static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log 
 /* A part of a segment, CHUNK_BYTES long. A run is a sequence of adjacent chunks in each of which an entry of the move
  * begins. */
 struct segment_chunk {
-    uint32_t entries;  /* entries of the move that begin in this chunk */
-    struct bytes data; /* from the start of this chunk to the end of its run; empty if the run was not read */
+    uint32_t entries_count; /* entries of the move that begin in this chunk */
+    struct bytes data;      /* from the start of this chunk to the end of its run; empty if the run was not read */
 };
 
 /* The state of a move, which copies entries from the oldest segment to the newest so that the oldest can be deleted.
@@ -692,8 +693,8 @@ struct move {
     struct buf read_buf;          /* for an entry that is read by itself */
     struct segment_chunk *chunks; /* owned; all chunks of the oldest segment */
     struct buf runs;              /* the data of the chunks */
-    uint64_t bytes;               /* bytes written so far */
-    bool is_disk_full;            /* the disk has no space for more copies */
+    uint64_t written_bytes;
+    bool is_disk_full; /* the disk has no space for more copies */
 };
 
 /* Parses the record at the start of bytes, which was read from `place`. secret is the random number of that segment,
@@ -727,9 +728,9 @@ static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *
         if (!is_in_oldest(log, slot, i))
             continue;
         struct segment_chunk *chunk = &chunks[offset_of(*place_at(slot, i)) / CHUNK_BYTES];
-        if (chunk->entries == 0)
+        if (chunk->entries_count == 0)
             new_chunks_count++;
-        chunk->entries++;
+        chunk->entries_count++;
     }
     return new_chunks_count;
 }
@@ -777,8 +778,8 @@ static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_s
     /* Each pass handles the run of the chunks from `from` to before `to`, which can be empty. */
     for (size_t from = 0, to; from < chunks_count; from = to + 1) {
         uint64_t entries_count = 0;
-        for (to = from; to < chunks_count && chunks[to].entries > 0; to++)
-            entries_count += chunks[to].entries;
+        for (to = from; to < chunks_count && chunks[to].entries_count > 0; to++)
+            entries_count += chunks[to].entries_count;
 
         /* A single entry is cheaper to read by itself, which the move does for every entry that is not loaded. */
         if (entries_count > 1)
@@ -809,7 +810,7 @@ static enum err read_in_oldest(struct raftlog *log, uint32_t slot_number, uint64
 static enum err reserve_segment(struct raftlog *log, struct move *move, size_t bytes, struct why *why)
 {
     enum err err = ERR_DISK_FULL;
-    if (bytes == 0 || has_space(log, bytes))
+    if (bytes == 0 || can_extend_spare(log, bytes))
         err = prepare_segment(log, bytes, why);
     move->is_disk_full = err == ERR_DISK_FULL;
     return move->is_disk_full ? OK : err;
@@ -828,7 +829,7 @@ static enum err write_moved(struct raftlog *log, struct move *move, struct why *
 
     if (err == OK && !move->is_disk_full && move->batch.count > 0) {
         err = write_locked(log, &move->batch, /* sync */ false, why);
-        move->bytes += move->batch.records.len;
+        move->written_bytes += move->batch.records.len;
     }
     raftlog_batch_clear(&move->batch);
     return err;
@@ -861,7 +862,7 @@ static enum err move_slot(struct raftlog *log, uint32_t slot_number, struct move
         err = OK; /* a lost entry does not stop the move */
 
         /* Write small batches, so that little space stays unused at the end of a segment. */
-        if (move->batch.records.len >= log->files->most_bytes / BATCHES_PER_SEGMENT)
+        if (move->batch.records.len >= log->files->max_file_bytes / BATCHES_PER_SEGMENT)
             err = write_moved(log, move, why);
     }
     return err;
@@ -891,7 +892,7 @@ static enum err move_oldest(struct raftlog *log, uint32_t first_slot, uint32_t e
     err = write_locked(log, &move->batch, /* sync */ true, why); /* write_moved has emptied the batch */
 
     /* write_locked has normally deleted the emptied segment. But it returns early if the log was synced already. */
-    return err == OK ? remove_unneeded(log, why) : err;
+    return err == OK ? remove_unneeded_segments(log, why) : err;
 }
 
 static void move_done(struct move *move)
@@ -907,12 +908,12 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
     struct move move = {0};
     enum err err = OK;
 
-    /* movable_bytes is how much moves may still write. Each ordinary write adds its size, and each move subtracts its
+    /* move_budget_bytes is how much moves may still write. Each ordinary write adds its size, and each move subtracts its
      * own. So an idle log does not copy the same entries again and again. */
     mutex_lock(&log->write_lock);
-    if (log->segments_count > 1 && log->movable_bytes > 0)
+    if (log->segments_count > 1 && log->move_budget_bytes > 0)
         err = move_oldest(log, slot_number, slot_number + 1, &move, why);
-    log->movable_bytes -= (int64_t)move.bytes;
+    log->move_budget_bytes -= (int64_t)move.written_bytes;
     mutex_unlock(&log->write_lock);
 
     move_done(&move);
@@ -922,27 +923,27 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
 /* Does one step of a renewal: moves the entries out of the oldest segments, and deletes their files. The renewal is
  * complete when all segments up to the generation log->renew_through are gone.
  *
- * A step blocks all writes, so it handles at most RENEWED_FILES_MAX files. If more remain, it sets log->is_renewing,
+ * A step blocks all writes, so it handles at most RENEWED_FILES_MAX files. If more remain, it sets log->is_renewal_paused,
  * which asks for a call of raftlog_continue_renewal.
  *
  * The renewal ends early if the disk is full, or if all its steps together have copied as many bytes as
  * RENEWED_FILES_MAX full files hold. The remaining old segments are then left for the next call of raftlog_renew. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
-    struct move move = {.bytes = log->renewed_bytes};
-    uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->most_bytes;
+    struct move move = {.written_bytes = log->renewed_bytes};
+    uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->max_file_bytes;
     uint32_t emptied_generation = 0, files_count = 0;
     enum err err = OK;
 
-    log->is_renewing = false;
-    while (err == OK && !move.is_disk_full && move.bytes < max_bytes) {
+    log->is_renewal_paused = false;
+    while (err == OK && !move.is_disk_full && move.written_bytes < max_bytes) {
         uint32_t oldest_generation = log->segments[0].generation;
         if (oldest_generation > log->renew_through)
             break; /* all old segments are gone */
         if (oldest_generation == emptied_generation)
             break; /* the segment just emptied is still being read; a later write deletes it */
         if (files_count == RENEWED_FILES_MAX) {
-            log->is_renewing = true;
+            log->is_renewal_paused = true;
             break;
         }
 
@@ -951,7 +952,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
         err = move_oldest(log, 0, log->slot_count, &move, why);
     }
 
-    log->renewed_bytes = move.bytes;
+    log->renewed_bytes = move.written_bytes;
     move_done(&move);
     return err;
 }
@@ -964,7 +965,7 @@ static enum err renew_locked(struct raftlog *log, struct why *why)
     struct move move = {0}; /* only to learn from reserve_segment whether the disk is full */
     log->renew_through = last_segment(log)->generation;
     log->renewed_bytes = 0;
-    log->is_renewing = false;
+    log->is_renewal_paused = false;
 
     /* The spare file can hold removed entries too. */
     enum err err = drop_spare(log, why);
@@ -980,7 +981,7 @@ static enum err renew_locked(struct raftlog *log, struct why *why)
 enum err raftlog_continue_renewal(struct raftlog *log, struct why *why)
 {
     mutex_lock(&log->write_lock);
-    enum err err = log->is_renewing ? renew_step(log, why) : OK;
+    enum err err = log->is_renewal_paused ? renew_step(log, why) : OK;
     mutex_unlock(&log->write_lock);
     return err;
 }
@@ -988,7 +989,7 @@ enum err raftlog_continue_renewal(struct raftlog *log, struct why *why)
 bool raftlog_is_renewing(struct raftlog *log)
 {
     mutex_lock(&log->write_lock);
-    bool ret = log->is_renewing;
+    bool ret = log->is_renewal_paused;
     mutex_unlock(&log->write_lock);
     return ret;
 }
@@ -1036,11 +1037,11 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t slot_number, uint64_t a
 }
 
 /* Reads the record at offset into buf, without verifying it. bytes_left is the size of the file from there on. A
- * record of up to READ_BYTES needs one read, a longer one two. */
+ * record of up to FIRST_READ_BYTES needs one read, a longer one two. */
 static enum err read_record(struct raftlog *log, struct raftlog_file *file, uint64_t bytes_left, uint64_t offset,
                             struct buf *buf, struct why *why)
 {
-    size_t first_read_bytes = (size_t)MIN(bytes_left, READ_BYTES);
+    size_t first_read_bytes = (size_t)MIN(bytes_left, FIRST_READ_BYTES);
     buf_clear(buf);
     enum err err = log->files->ops->read(file, buf_extend(buf, first_read_bytes), first_read_bytes, offset, why);
     if (err != OK)
@@ -1062,11 +1063,11 @@ enum err raftlog_read(struct raftlog *log, uint32_t slot_number, uint64_t index,
 
     mutex_lock(&log->lock);
     const struct slot_log *slot = &log->slots[slot_number];
-    bool is_there = index > slot->base && index <= last_index_of(slot);
-    uint64_t place = is_there ? *place_at(slot, index) : 0;
+    bool is_in_log = index > slot->base && index <= last_index_of(slot);
+    uint64_t place = is_in_log ? *place_at(slot, index) : 0;
     if (place == 0) {
         mutex_unlock(&log->lock);
-        return is_there ? ERR_CORRUPT : ERR_NOT_FOUND; /* an entry of the log without a place is lost */
+        return is_in_log ? ERR_CORRUPT : ERR_NOT_FOUND; /* an entry of the log without a place is lost */
     }
 
     /* Read without the lock. `readers` keeps the segment from being removed meanwhile. */
@@ -1112,20 +1113,20 @@ void raftlog_get_generations(struct raftlog *log, uint32_t *ret_oldest, uint32_t
     *ret_oldest = is_empty ? 0 : log->segments[0].generation;
     *ret_newest = is_empty ? 0 : last_segment(log)->generation;
 
-    /* A reused file is as old as its first generation (`origin`; 0 if it is not reused). The last round of the loop
+    /* A reused file is as old as its first generation (`reused_from`; 0 if it is not reused). The last round of the loop
      * is for the spare file. */
     for (uint32_t i = 0; i <= log->segments_count; i++) {
-        uint32_t origin = i < log->segments_count ? log->segments[i].origin : log->spare_origin;
-        if (origin != 0)
-            *ret_oldest = MIN(*ret_oldest, origin);
+        uint32_t reused_from = i < log->segments_count ? log->segments[i].reused_from : log->spare_reused_from;
+        if (reused_from != 0)
+            *ret_oldest = MIN(*ret_oldest, reused_from);
     }
     mutex_unlock(&log->lock);
 }
 
-uint64_t raftlog_oldest(struct raftlog *log, uint32_t slot_number, uint64_t entries_bytes)
+uint64_t raftlog_last_in_oldest_file(struct raftlog *log, uint32_t slot_number, uint64_t entries_bytes)
 {
     /* A move gains little unless the files have more than twice the size of the entries, plus a few segments. */
-    if (raftlog_bytes(log) <= 2 * entries_bytes + (uint64_t)WASTED_FILES_MAX * log->files->most_bytes)
+    if (raftlog_bytes(log) <= 2 * entries_bytes + (uint64_t)WASTED_FILES_MAX * log->files->max_file_bytes)
         return 0;
 
     mutex_lock(&log->lock);
@@ -1148,10 +1149,10 @@ enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t
     log->owner = MAX((uint32_t)(owner ^ owner >> 32), 1u);
     log->read_only = files->read_only = read_only;
     log->slots = alloc_array(slot_count, sizeof(*log->slots));
-    log->next_number = 1;
+    log->next_file_number = 1;
 
     enum err err = raftlog_load(log, why);
-    log->movable_bytes = (int64_t)raftlog_bytes(log); /* moves may at first write as much as the files hold */
+    log->move_budget_bytes = (int64_t)raftlog_bytes(log); /* moves may at first write as much as the files hold */
     if (err == OK && log->segments_count == 0 && !creates)
         err = ERR_NOT_FOUND;
 
@@ -1192,7 +1193,7 @@ void raftlog_close(struct raftlog *log)
     free(log);
 }
 
-enum err raftlog_sweep(struct raftlog *log, struct why *why)
+enum err raftlog_delete_stray_files(struct raftlog *log, struct why *why)
 {
     enum err err = OK;
 

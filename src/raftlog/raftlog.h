@@ -51,7 +51,7 @@ struct raftlog_places {
 void raftlog_get_places(struct raftlog *log, struct raftlog_places *ret);
 /* Deletes the files that raftlog_open found not to be part of the log: spare, unfinished and damaged ones. Call it
  * only after checking that the log lacks nothing, because a repair may need those files. */
-MUST_USE enum err raftlog_sweep(struct raftlog *log, struct why *why);
+MUST_USE enum err raftlog_delete_stray_files(struct raftlog *log, struct why *why);
 
 /* ---- writes --------------------------------------------------------------------------------- */
 struct raftlog_batch {
@@ -93,7 +93,7 @@ MUST_USE enum err raftlog_continue_renewal(struct raftlog *log, struct why *why)
 bool raftlog_is_renewing(struct raftlog *log); /* waits for a write that is under way */
 
 /* Applies a batch in memory only, for a log that is opened read-only. The batch must not have entries. */
-void raftlog_pretend(struct raftlog *log, struct raftlog_batch *batch);
+void raftlog_apply_in_memory(struct raftlog *log, struct raftlog_batch *batch);
 
 /* ---- reads ---------------------------------------------------------------------------------- */
 void raftlog_get_bounds(struct raftlog *log, uint32_t slot, struct raftlog_bounds *ret);
@@ -119,6 +119,6 @@ void raftlog_get_generations(struct raftlog *log, uint32_t *ret_oldest, uint32_t
 /* Returns the index of the slot's last entry in the oldest file, so that the caller can free that file by compacting
  * or moving the slot's entries. Returns 0 if the slot has no entry there. Also returns 0 if there is little to gain:
  * the files are not much larger than entries_bytes, the size of the entries of all slots. */
-uint64_t raftlog_oldest(struct raftlog *log, uint32_t slot, uint64_t entries_bytes);
+uint64_t raftlog_last_in_oldest_file(struct raftlog *log, uint32_t slot, uint64_t entries_bytes);
 
 #endif

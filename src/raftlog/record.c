@@ -199,7 +199,7 @@ static bool has_valid_kind_and_length(const uint8_t head[RECORD_HEAD_BYTES])
     return kind != 0 && kind < RECORD_KINDS && length_at(head) == lengths[kind];
 }
 
-uint32_t record_sum(uint32_t write_crc, uint32_t crc)
+uint32_t record_extend_write_crc(uint32_t write_crc, uint32_t crc)
 {
     uint8_t bytes[4] = {(uint8_t)crc, (uint8_t)(crc >> 8), (uint8_t)(crc >> 16), (uint8_t)(crc >> 24)};
     return crc32c_more(write_crc, bytes_of(bytes, sizeof(bytes)));
@@ -227,7 +227,7 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t sec
         crc = checksum(record, place + at, secret);
         buf_set_le32(records, at, crc);
 
-        write_crc = record_sum(write_crc, crc);
+        write_crc = record_extend_write_crc(write_crc, crc);
         at += record_size(head);
     }
     return crc;
@@ -263,7 +263,7 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
 enum { COPY_BYTES = SEGMENT_HEAD_BYTES / 2, COPY_CRC_AT = 24, COPY_OWNER_AT = 28 };
 enum { MAGIC_BYTES = sizeof(MAGIC) - 1 };
 
-void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner)
+void record_put_segment_header(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner)
 {
     /* The header is stored twice, because no record of the segment can be verified without its secret. */
     for (unsigned copy = 0; copy < 2; copy++) {

@@ -138,7 +138,7 @@ enum err store_log_last(struct store *store, uint32_t slot, uint64_t *ret_index,
 
 uint64_t store_log_oldest(struct store *store, uint32_t slot, uint64_t entries_bytes)
 {
-    return raftlog_oldest(store->log, slot, entries_bytes);
+    return raftlog_last_in_oldest_file(store->log, slot, entries_bytes);
 }
 
 enum err store_move_log(struct store *store, uint32_t slot, struct why *why)
@@ -255,7 +255,7 @@ static enum err fit_slots(struct store *store, bool accepts_loss, bool is_read_o
         err = fit_slot(store, slot, accepts_loss, batch, why);
 
     if (err == OK && is_read_only)
-        raftlog_pretend(store->log, &batch->log);
+        raftlog_apply_in_memory(store->log, &batch->log);
     else if (err == OK && store_batch_count(batch) > 0)
         err = store_write(store, batch, /* sync */ true, why);
     store_batch_free(batch);

@@ -735,7 +735,7 @@ static enum err record_start(struct store *store, const struct store_options *op
     /* Delete the files that the Raft log does not use, such as damaged ones. They were kept until now because a repair
      * might have needed them if a check had failed. */
     if (err == OK)
-        err = raftlog_sweep(store->log, why);
+        err = raftlog_delete_stray_files(store->log, why);
     if (err != OK)
         return err;
 

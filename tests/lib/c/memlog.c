@@ -265,8 +265,10 @@ static const struct raftlog_files_ops memory_ops = {
 struct raftlog_files *memlog_files(struct memdisk *disk)
 {
     struct memory_files *files = alloc_zero(sizeof(*files));
-    files->files = (struct raftlog_files){
-        .ops = &memory_ops, .first_bytes = FIRST_BYTES, .most_bytes = MEMLOG_MOST_BYTES, .block_bytes = BLOCK_BYTES};
+    files->files = (struct raftlog_files){.ops = &memory_ops,
+                                          .first_file_bytes = FIRST_BYTES,
+                                          .max_file_bytes = MEMLOG_MOST_BYTES,
+                                          .block_bytes = BLOCK_BYTES};
     files->disk = disk;
     return &files->files;
 }

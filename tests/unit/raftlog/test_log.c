@@ -28,8 +28,8 @@ struct fixture {
 static enum err try_open(struct fixture *f)
 {
     struct raftlog_files *files = raftlog_dir_new(f->dir);
-    files->first_bytes = FIRST_BYTES;
-    files->most_bytes = 16 * FIRST_BYTES;
+    files->first_file_bytes = FIRST_BYTES;
+    files->max_file_bytes = 16 * FIRST_BYTES;
     files->block_bytes = 128; /* zones of 2048 bytes */
     return raftlog_open(files, SLOTS, f->owner, true, false, &f->log, &f->why);
 }
@@ -39,7 +39,7 @@ static void reopen(struct fixture *f)
     raftlog_close(f->log);
     enum err err = try_open(f);
     if (err == OK)
-        err = raftlog_sweep(f->log, &f->why);
+        err = raftlog_delete_stray_files(f->log, &f->why);
     ck_assert_msg(err == OK, "%s", f->why.text);
 }
 
@@ -376,7 +376,7 @@ START_TEST(each_use_of_a_file_has_another_secret)
             ck_assert_uint_ne(secrets[k], f.log->segments[0].secret);
         secrets[i - 1] = f.log->segments[0].secret;
     }
-    ck_assert_uint_ne(f.log->segments[0].origin, 0);
+    ck_assert_uint_ne(f.log->segments[0].reused_from, 0);
     end(&f);
 }
 END_TEST
@@ -456,9 +456,9 @@ START_TEST(files_without_entries_are_removed)
     }
     uint64_t bytes = raftlog_bytes(f.log);
     ck_assert_uint_gt(count_files(&f), 4);
-    ck_assert_uint_eq(raftlog_oldest(f.log, 0, 1000), 1); /* what keeps them all */
-    ck_assert_uint_eq(raftlog_oldest(f.log, 1, 1000), 0);
-    ck_assert_uint_eq(raftlog_oldest(f.log, 0, bytes), 0);
+    ck_assert_uint_eq(raftlog_last_in_oldest_file(f.log, 0, 1000), 1); /* what keeps them all */
+    ck_assert_uint_eq(raftlog_last_in_oldest_file(f.log, 1, 1000), 0);
+    ck_assert_uint_eq(raftlog_last_in_oldest_file(f.log, 0, bytes), 0);
     raftlog_put_base(&f.batch, 0, 1, 1);
     write_all(&f, true);
     ck_assert_uint_lt(raftlog_bytes(f.log), bytes / 2);
@@ -548,7 +548,7 @@ START_TEST(a_stuck_slot_does_not_make_the_log_grow)
         put(&f, 1, i, 1, BYTES);
         raftlog_put_base(&f.batch, 1, i, 1);
         write_all(&f, true);
-        if (raftlog_oldest(f.log, 0, STUCK * BYTES) != 0)
+        if (raftlog_last_in_oldest_file(f.log, 0, STUCK * BYTES) != 0)
             ck_assert_int_eq(raftlog_move(f.log, 0, &f.why), OK);
     }
     ck_assert_uint_lt(raftlog_bytes(f.log), 3 * STUCK * BYTES);
@@ -666,8 +666,8 @@ START_TEST(a_renewal_reads_about_what_it_moves)
     for (uint64_t group_size = 1; group_size <= 13; group_size += 12) {
         struct fixture f;
         begin(&f);
-        f.log->files->most_bytes = 4 << 20;
-        while (f.log->segments[0].bytes < f.log->files->most_bytes) /* each new file is twice as large */
+        f.log->files->max_file_bytes = 4 << 20;
+        while (f.log->segments[0].bytes < f.log->files->max_file_bytes) /* each new file is twice as large */
             ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
 
         uint64_t kept = 0;
