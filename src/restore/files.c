@@ -83,7 +83,7 @@ static enum err check_unused(const char *dir, struct why *why)
 
 /* Opens a data directory read-only. Fails if a node is using it. Permissions are checked first, because the store would
  * treat an unreadable file as missing or damaged. */
-static enum err open_directory(const char *dir, struct store **ret, struct why *why)
+static enum err open_data_dir(const char *dir, struct store **ret, struct why *why)
 {
     static const char *const parts[] = {"db", "log", "promise"}; /* the files and folders of a store */
     enum err err = OK;
@@ -203,14 +203,14 @@ static bool is_already_source(const struct restore_sources *sources, int fd)
 
 /* Adds a backup file that was found in a folder to the sources.
  *
- * The caller passes the files newest first, judged by their names. *has_newer says whether a newer backup of the same
+ * The caller passes the files newest first, judged by their names. *has_found_usable says whether a newer backup of the same
  * kind (full or differential) was usable. This function sets it if this file is usable. */
-static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_newer, struct why *why)
+static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_found_usable, struct why *why)
 {
     struct why fault = {0};
     int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC); /* does not wait for the writer of a FIFO */
     enum err err = fd >= 0 ? check_usable(fd, &fault) : why_set(&fault, ERR_IO, "cannot read: %s", strerror(errno));
-    *has_newer |= err == OK;
+    *has_found_usable |= err == OK;
 
     /* A file that is a source already, perhaps under another name, is not added twice. */
     if (err == OK && !is_already_source(sources, fd)) {
@@ -223,7 +223,7 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 
     /* Without the newest backup, the restore would bring back outdated data, so the user must decide. An older unusable
      * backup needs only a warning. */
-    if (err != OK && !*has_newer)
+    if (err != OK && !*has_found_usable)
         return why_set(why, err, "'%s': %s. It may be the newest backup. To restore without it, move it elsewhere",
                        path, fault.text);
     if (err != OK)
@@ -238,15 +238,15 @@ static enum err add_backups(struct restore_sources *sources, const char *dir, co
 {
     /* add_backup may skip an unusable file only if a newer backup of the same kind is usable. A later name counts as
      * newer. So go through the names backwards, and let add_backup set these flags when it finds a usable file. */
-    bool has_newer_full = false, has_newer_differential = false;
+    bool has_usable_full = false, has_usable_differential = false;
     enum err err = OK;
     for (size_t i = names->count; err == OK && i-- > 0;) {
         const char *name = names->items[i];
         char *path = path_in(dir, name);
         bool skips_silently = is_data_dir || name[0] == '.' || has_suffix(name, ".manifest");
         if (is_backup_name(name)) {
-            bool *has_newer = has_suffix(name, ".full") ? &has_newer_full : &has_newer_differential;
-            err = add_backup(sources, path, has_newer, why);
+            bool *has_found_usable = has_suffix(name, ".full") ? &has_usable_full : &has_usable_differential;
+            err = add_backup(sources, path, has_found_usable, why);
         } else if (!skips_silently) {
             warn_left_out(sources, path, "its name does not end in .full or .diff");
         }
@@ -273,7 +273,7 @@ static enum err add_directory(struct restore_sources *sources, const char *dir, 
         err = why_set(why, ERR_NOT_FOUND, "'%s' has neither the data of a node nor files named *.full or *.diff", dir);
     if (err == OK && is_data_dir) {
         struct restore_source source = {.name = dir, .fd = -1};
-        err = open_directory(dir, &source.store, why);
+        err = open_data_dir(dir, &source.store, why);
         if (err == OK)
             err = add_source(sources, source, why);
     }

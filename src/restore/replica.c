@@ -38,7 +38,7 @@ static enum err read_marker(struct store *store, uint32_t slot, struct store_val
 
 /* Reads the Raft log after replica->last up to the index `end`, and advances replica->last. It also advances
  * replica->committed, up to the index `commit`. Stops at the first missing or unreadable entry. */
-static enum err walk_log(struct store *store, struct replica *replica, uint64_t end, uint64_t commit)
+static enum err advance_through_log(struct store *store, struct replica *replica, uint64_t end, uint64_t commit)
 {
     struct store_iter *iter = store_iter_entries(store, replica->slot, replica->last.index + 1, end);
     while (store_iter_next(iter) && store_iter_entry(iter)->index == replica->last.index + 1) {
@@ -68,23 +68,23 @@ static bool has_lost_entries(struct store *store, const struct replica *replica)
 }
 
 /* Finds out how recent a replica is, so that the restore can choose the newest one. Fills in the log positions,
- * known_ms and has_lost_log of *replica, and sets *ret to its condition. Leaves *ret unchanged if the replica is
+ * known_ms and has_lost_log of *replica, and sets *ret_condition to its condition. Leaves *ret_condition unchanged if the replica is
  * absent. `value` provides the memory for reads. */
 static enum err read_positions(struct store *store, struct replica *replica, struct store_value *value,
-                               enum replica_condition *ret)
+                               enum replica_condition *ret_condition)
 {
     uint32_t slot = replica->slot;
     struct row_applied applied;
-    struct row_current current; /* the node's last note that the replica was up to date */
-    struct raftlog_state hard = {0};
+    struct row_current up_to_date; /* the node's last note that the replica was up to date */
+    struct raftlog_state raft_state = {0};
     uint64_t base, base_term, end; /* the log has the entries base + 1 to end */
     struct marker marker = {0};
 
-    enum err err = store_get_hard_state(store, slot, &hard);
-    if (err == OK || err == ERR_NOT_FOUND) /* without a stored Raft state, hard.commit stays 0 */
+    enum err err = store_get_hard_state(store, slot, &raft_state);
+    if (err == OK || err == ERR_NOT_FOUND) /* without a stored Raft state, raft_state.commit stays 0 */
         err = store_get_applied(store, /* snapshot */ NULL, slot, &applied);
     if (err == OK)
-        err = store_get_current(store, slot, &current);
+        err = store_get_current(store, slot, &up_to_date);
     if (err == OK)
         err = store_log_bounds(store, slot, &base, &base_term, &end);
     if (err == OK)
@@ -99,34 +99,34 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
     replica->committed = replica->last;
 
-    /* Advance replica->last and replica->committed through the readable entries. Both hard.commit and current.log_index
+    /* Advance replica->last and replica->committed through the readable entries. Both raft_state.commit and up_to_date.log_index
      * are committed indexes, and either can be the higher one. */
-    uint64_t commit_index = MAX(hard.commit, current.log_index);
+    uint64_t commit_index = MAX(raft_state.commit, up_to_date.log_index);
     if (end > replica->last.index)
-        err = walk_log(store, replica, end, commit_index);
+        err = advance_through_log(store, replica, end, commit_index);
 
     /* The node stopped during an install, so the rows are unusable. The install was copying the slot as of the entry
      * `target`. Count that entry as the last one, so that the restore notices if its other sources are older. */
     if (marker.install.kind != RAFT_INSTALL_NONE) {
         if (pos_is_newer(marker.install.target, replica->last))
             replica->last = marker.install.target;
-        *ret = REPLICA_INSTALLING;
+        *ret_condition = REPLICA_INSTALLING;
         return err;
     }
 
     /* Set known_ms, the time up to which the replica has all acknowledged writes.
      *
-     * Every write that was acknowledged before current.time_ms has an index up to current.log_index. So the replica has
+     * Every write that was acknowledged before up_to_date.time_ms has an index up to up_to_date.log_index. So the replica has
      * all these writes if it is usable up to that index. If it lacks rows, its log cannot be applied and does not
      * count. */
     raft_index usable_to = lacks_rows ? applied.index : replica->last.index;
-    if (usable_to >= current.log_index)
-        replica->known_ms = current.time_ms;
+    if (usable_to >= up_to_date.log_index)
+        replica->known_ms = up_to_date.time_ms;
     replica->has_lost_log = has_lost_entries(store, replica);
 
     bool has_any_entry = replica->last.index > 0; /* applied, or in the log */
     if (has_any_entry)
-        *ret = lacks_rows ? REPLICA_LACKS_ROWS : REPLICA_WHOLE;
+        *ret_condition = lacks_rows ? REPLICA_LACKS_ROWS : REPLICA_WHOLE;
     return err;
 }
 
