@@ -36,7 +36,8 @@ static bool has_target(const struct raft *raft, struct raft_pos target)
     return target.index <= raft->verified && raft_log_term(&raft->log, target.index) == target.term;
 }
 
-/* Adds an INSTALL_REPLY about this session to the next update. */
+/* Adds an INSTALL_REPLY about this session to the next update. While raft->installing is set, the reply gets the flag
+ * RAFT_INSTALLING. */
 static struct raft_packet *add_install_reply(struct raft *raft, const struct raft_packet *packet, uint64_t session)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_INSTALL_REPLY, packet);
@@ -64,8 +65,8 @@ static void refuse_offer(struct raft *raft, const struct raft_packet *packet)
     reply->commit = raft->amnesia ? 0 : raft->commit;
 }
 
-/* Whether this node can start the offered install. The install must not take the replica back to an older state,
- * unless its log is damaged. A delta also needs rows that it can build on. */
+/* Whether this node can start the offered install. The install must not take the replica back to an older state, unless
+ * the replica's log is damaged (suspect). A delta also needs rows that it can build on. */
 static bool is_acceptable(const struct raft *raft, const struct raft_install *offer)
 {
     if (!raft->suspect && offer->target.index < raft->applied)
@@ -82,8 +83,8 @@ static bool is_acceptable(const struct raft *raft, const struct raft_install *of
     if (!raft->installing)
         return true;
 
-    /* A delta can replace an unfinished delta, unless the rows may already be newer than its target. It cannot
-     * replace an unfinished full install, which has removed the old rows. */
+    /* Another install is unfinished. If that is a full install, it has removed the rows that the offered delta needs.
+     * If it is a delta, some rows may already have reached its target, so the offered target must not be older. */
     return raft->install.kind == RAFT_DELTA && offer->target.index >= raft->install.target.index;
 }
 
@@ -103,6 +104,7 @@ static void accept_offer(struct raft *raft, const struct raft_packet *packet)
     out->install_begins = true;
     out->install = packet->install;
 
+    /* Because raft->installing is set, the reply gets the flag RAFT_INSTALLING, which the leader takes as a yes. */
     struct raft_packet *reply = add_install_reply(raft, packet, packet->install.session);
     reply->wait_seq = raft->seq + 1;
 }
@@ -136,9 +138,9 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
 
     state_hear_leader(raft, packet);
 
-    /* The leader has repeated the offer of the running install, so repeat the reply. If this node has restarted during
-     * the install, the driver has not been told of it since (driver_knows_install). Then accept the offer again, which
-     * makes the driver continue after the last stored row. */
+    /* The leader has repeated the offer of the running install, so repeat the reply. But if this node has restarted
+     * during the install, the driver is no longer fetching rows. Then accept the offer again, which makes the driver
+     * continue after the last stored row. */
     if (raft->installing && raft->install.session == offer->session) {
         if (!raft->driver_knows_install) {
             accept_offer(raft, packet);
@@ -171,8 +173,8 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
     return OK;
 }
 
-/* Ends a successful install: moves the log's base, the configuration, and the applied and commit indexes to the
- * target. */
+/* Ends a successful install. The rows now reflect the log up to the target, so this moves the log's base, the
+ * configuration, and the applied and commit indexes there. The next update makes the driver store the result. */
 static void finish_install(struct raft *raft)
 {
     struct outbox *out = &raft->out[raft->filling];
@@ -195,7 +197,7 @@ static void finish_install(struct raft *raft)
      * target is a committed entry of the leader. They can be too high if the log was emptied. */
     if (raft->commit < target.index)
         raft->commit = target.index;
-    if (raft->commit > raft->log.last) /* only with a damaged log */
+    if (raft->commit > raft->log.last) /* the install has taken a suspect replica back to an older state */
         raft->commit = raft->log.last;
     if (raft->verified < raft->commit || raft->verified > raft->log.last)
         raft->verified = raft->commit;
@@ -242,11 +244,12 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
         return ERR_IGNORED;
 
     if (packet->flags & RAFT_REFUSED) {
-        /* The peer has refused the install, or could not finish it. If that was a delta, the next attempt must be a
-         * full install.
+        /* The peer has refused the install, or could not finish it. After a failed delta, the next attempt is a full
+         * install.
          *
-         * One cause is harmless, though. A restart can set the peer's applied index back below the index at which the
-         * delta begins (install.base). Another delta, from the lower index, can then succeed. */
+         * The exception is a delta that began too late. For example, it had the changes since entry 100 (install.base),
+         * but a restart has set the peer back to entry 90 (p->applied, from this reply). A delta since entry 90 can
+         * still succeed. */
         bool had_reached_base = p->install.base <= p->applied;
         if (p->install.kind == RAFT_DELTA && had_reached_base)
             p->must_install_full = true;

@@ -46,7 +46,7 @@ static void send_vote_reply(struct raft *raft, const struct raft_packet *packet,
 static void give_way(struct raft *raft, node_id other)
 {
     if (raft->role == RAFT_CANDIDATE_PRE && other < raft->self)
-        state_become_follower(raft, raft->term, 0);
+        state_become_follower(raft, raft->term, /* leader: unknown */ 0);
     if (raft->election_timeout < raft->election_elapsed + GIVE_WAY_TICKS)
         raft->election_timeout = raft->election_elapsed + GIVE_WAY_TICKS;
 }

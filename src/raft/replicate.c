@@ -133,9 +133,12 @@ static void send_append(struct raft *raft, struct progress *p, raft_index first,
     p->sent_commit = raft->commit;
 }
 
-/* Chooses the entries of an APPEND that begins at `first`, and returns the last of them. They have at most `budget`
- * bytes, unless the first alone is larger. Stores their size in *ret_bytes. The sizes of applied entries (those up
- * to log.floor) are unknown: *ret_is_size_known is then false, and *ret_bytes is the whole budget. */
+/* Chooses the entries of an APPEND that begins at `first`, and returns the index of the last one. They have at most
+ * `budget` bytes, unless the first alone is larger. Stores their size in *ret_bytes.
+ *
+ * The sizes of applied entries (those up to log.floor) are unknown here. If `first` is such an entry, this limits only
+ * the number of entries, and the driver later sends as many of them as fit. *ret_is_size_known is then false, and
+ * *ret_bytes is the whole budget, as an estimate. */
 static raft_index plan_append(const struct raft *raft, raft_index first, uint32_t budget, uint64_t *ret_bytes,
                               bool *ret_is_size_known)
 {
@@ -176,7 +179,8 @@ static void send_probe(struct raft *raft, struct progress *p)
 }
 
 /* Sends new entries to a peer in the state RAFT_REPLICATE, until all are sent or the limit of data in flight (the
- * window) is reached. If an APPEND's size is unknown, sending pauses until the driver reports it. */
+ * window) is reached. If an APPEND's size is unknown, sending pauses until the driver reports it. If only the commit
+ * index is new, sends that alone. */
 static void stream_entries(struct raft *raft, struct progress *p)
 {
     while (p->next <= raft->log.last && !p->awaits_append_size && !progress_window_full(p, &raft->options)) {
@@ -185,7 +189,7 @@ static void stream_entries(struct raft *raft, struct progress *p)
         uint32_t budget = budget_of(raft, p);
         raft_index first = p->next, last = plan_append(raft, first, budget, &bytes, &is_size_known);
         send_append(raft, p, first, last, budget);
-        progress_sent(p, first, last, bytes);
+        progress_sent(p, first, last, bytes); /* advances p->next */
         p->awaits_append_size = !is_size_known;
     }
 
@@ -193,9 +197,9 @@ static void stream_entries(struct raft *raft, struct progress *p)
     if (p->sent_commit >= raft->commit || p->awaits_append_size || progress_window_full(p, &raft->options))
         return;
 
-    /* The peer lacks only the new commit index, so send it in an APPEND without entries. With the option lazy_commit,
-     * the leader instead sets owes_commit and waits, because new entries may soon carry the index anyway.
-     * raft_send_commit ends that wait by setting must_send_commit. */
+    /* The peer lacks only the new commit index, so send it in an APPEND without entries (last < first). The option
+     * lazy_commit postpones that packet, because new entries may soon carry the index anyway. The driver then sees
+     * owes_commit. When it has waited long enough, it calls raft_send_commit, which sets must_send_commit. */
     if (!raft->options.lazy_commit || raft->must_send_commit)
         send_append(raft, p, p->next, p->next - 1, /* bytes_max */ 0);
     else
@@ -207,6 +211,8 @@ static void replicate_peer(struct raft *raft, struct progress *p)
 {
     if (p->state != RAFT_PROBE && p->state != RAFT_REPLICATE)
         return;
+
+    /* An APPEND needs the term of the entry before its first one. The log knows no terms below its base. */
     if (p->next - 1 < raft->log.base.index) {
         replicate_need_install(raft, p, /* must_be_full */ false);
         return;
@@ -253,6 +259,8 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool must_be_
 
     progress_probe(p); /* only to drop the record of APPENDs in flight; the state is set below */
     p->state = p->must_install_full ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
+
+    /* The next update lists the peer for the driver, which prepares the rows and then calls raft_install_offer. */
     p->needs_install = true;
     raft->installs_due = true;
 }
@@ -276,10 +284,17 @@ void replicate_heartbeats(struct raft *raft)
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
-        packet->number = raft->reads.round_number; /* reads wait for a majority to repeat this (read.c) */
-        packet->to_boot = p->boot;                 /* the peer's count of starts; after a restart it ignores `echo` */
-        packet->tick = raft->tick;                 /* the reply repeats this, and so confirms who led at that time */
-        packet->echo = p->peer_tick;               /* the peer's time in its last reply; tells it this packet's age */
+
+        /* The peer copies `number` and `tick` into its reply, to show which heartbeat it answers. A waiting read may
+         * proceed once a majority has returned its number (read.c). The tick shows when the peer still followed.
+         *
+         * In the other direction, `echo` returns the tick from the peer's last reply, so that the peer knows how old
+         * this heartbeat is at most. to_boot, the peer's start counter, lets it ignore a tick from before a restart. */
+        packet->number = raft->reads.round_number;
+        packet->to_boot = p->boot;
+        packet->tick = raft->tick;
+        packet->echo = p->peer_tick;
+
         packet->commit = raft->commit;
         if (!is_confirmed)
             packet->flags |= RAFT_UNCONFIRMED;
@@ -346,6 +361,8 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
         return;
 
     bool was_paused = p->awaits_append_size;
+    /* Replace the planned range and size of the APPEND with the real ones, which ends a pause. If the driver has sent
+     * fewer entries than planned, p->next moves back. */
     progress_filled(p, last, count, bytes);
 
     /* Continue if sending was waiting for this report, or if entries remain, as far as the limit of data in flight

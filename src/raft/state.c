@@ -151,9 +151,9 @@ void state_become_leader(struct raft *raft)
     struct raft_entry empty = {.kind = RAFT_ENTRY_EMPTY};
     replicate_append(raft, &empty, 1);
 
-    /* A quarantined node normally does not campaign. It does so only after it has repeatedly refused healthy
-     * candidates, because their logs were older than its own. Send the last of them the missing entries, and then hand
-     * it the leadership. */
+    /* A quarantined node must not stay the leader. It has campaigned only because its log has entries that the healthy
+     * candidates lack, so that it had to refuse them its vote. Send those entries to the candidate that it refused
+     * last, and then hand the leadership to that node. */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->last_refused_candidate);
 }
@@ -174,9 +174,9 @@ bool state_leader_is_fresh(const struct raft *raft)
     return raft->leader != 0 && raft->tick - raft->leader_tick < raft->options.election_ticks;
 }
 
-/* A follower returns the value that heartbeats have given it. So does a new leader, which may lack entries that
- * earlier leaders have committed, until it has applied an entry of its own term. From then on it counts as up to date
- * whenever a majority confirms its leadership. */
+/* On a follower, state_hear_commit keeps the value in raft->up_to_date_tick. A new leader still uses that value until
+ * it has applied an entry of its own term, because it may not have applied all that earlier leaders have committed.
+ * From then on it counts as up to date whenever a majority confirms its leadership. */
 uint64_t state_up_to_date_tick(const struct raft *raft)
 {
     if (raft->role != RAFT_LEADER || raft_log_term(&raft->log, raft->applied) != raft->term)
@@ -205,7 +205,7 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     if (raft->applied >= heartbeat->commit) {
         raft->up_to_date_tick = tick;
         raft->awaited_tick = 0;
-    } else if (raft->awaited_tick == 0) {
+    } else if (raft->awaited_tick == 0) { /* no index is awaited yet */
         raft->awaited_tick = tick;
         raft->awaited_index = heartbeat->commit;
     }

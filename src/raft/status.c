@@ -122,9 +122,8 @@ static void fill_leader(const struct raft *raft, struct raft_status *ret)
 
 void raft_status(const struct raft *raft, struct raft_status *ret)
 {
-    /* up_to_date_tick is the last time at which the applied state included every committed entry; 0: unknown. */
-    uint64_t up_to_date_tick = state_up_to_date_tick(raft);
-    memset(ret, 0, offsetof(struct raft_status, peers)); /* fill_leader sets peers */
+    uint64_t up_to_date_tick = state_up_to_date_tick(raft); /* 0: unknown */
+    memset(ret, 0, offsetof(struct raft_status, peers));    /* fill_leader sets peers */
 
     ret->slot = raft->options.slot;
     ret->self = raft->self;

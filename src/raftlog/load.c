@@ -70,8 +70,8 @@ static uint32_t write_checksum_of(const struct record *end)
     return reader_le32(&reader);
 }
 
-/* Applies the next write to the index. Returns false if that write is incomplete. *ret_is_seal is set if the write
- * ends the segment. */
+/* Verifies the write at load->at, applies it to the index, and advances load->at past it. Sets *ret_is_seal to whether
+ * the write seals the segment. Returns false, and changes nothing, if there is no complete and valid write. */
 static bool apply_next_write(struct load *load, bool *ret_is_seal)
 {
     struct record record;
@@ -215,7 +215,7 @@ static int by_generation(const void *left, const void *right)
     return (a->generation > b->generation) - (a->generation < b->generation);
 }
 
-/* Closes a file that is not part of the log, and lists it for raftlog_delete_stray_files to delete. */
+/* Closes a file that is not part of the log, and lists it for raftlog_delete_stray_files. */
 static void set_aside_file(struct raftlog *log, const struct segment *segment)
 {
     log->files->ops->close(segment->file);
@@ -226,7 +226,7 @@ static void set_aside_file(struct raftlog *log, const struct segment *segment)
  * sets *has_damaged_header instead. Notes in the log if the file has another owner. */
 static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_damaged_header, struct why *why)
 {
-    uint8_t head[SEGMENT_HEAD_BYTES] = {0};
+    uint8_t head[SEGMENT_HEAD_BYTES] = {0}; /* stays zero if the file is too short; it then counts as not in use */
     struct segment segment = {.number = number};
     enum err err = log->files->ops->open(log->files, number, /* creates */ false, &segment.file, &segment.bytes, why);
     if (err == OK && segment.bytes >= sizeof(head))
@@ -308,7 +308,7 @@ static enum err discard_or_refuse_foreign_log(struct raftlog *log, struct why *w
                            "'log' has files of another data directory: put back the 'log' directory of this one");
 
     set_aside_first_segments(log, log->segments_count);
-    log->is_sealed = false;
+    log->is_sealed = false; /* there is no last segment now */
     return OK;
 }
 
@@ -339,8 +339,9 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
 
     keep_consecutive_segments(log);
 
-    /* The caller needs to know where the damage ends. But a damaged header hides the file's generation. Assume for now
-     * that the file was older than all readable segments, so that the damage ends where they begin. */
+    /* log->damaged_to must be a place after which the log is intact. But a file with a damaged header has no known
+     * generation. Assume for now that it was older than all readable segments, so that the damage ends where they
+     * begin. load_segment raises the value if it finds more damage. */
     if (has_damaged_header && log->segments_count > 0)
         log->damaged_to = place_of(log->segments[0].generation, 0);
 

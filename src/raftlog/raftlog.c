@@ -135,13 +135,16 @@ static void drop_all(struct raftlog *log, struct slot_log *slot, uint64_t base, 
     slot->base_term = term;
 }
 
-/* Truncates or extends a slot's index so that it ends at the entry `last`. Added entries count as lost until a later
- * record supplies or removes them. That is normal while the log is loaded: their segment may have been deleted after
- * a move. gap_max is the most entries that can plausibly be missing. */
+/* Truncates or extends a slot's index so that it ends at the entry `last`. For example, if it ends at 5 and `last` is
+ * 8, the entries 6 to 8 are added as lost. Such a gap is normal while the log is loaded: the segment that had these
+ * entries was deleted, and a later record will either supply their copies or remove them.
+ *
+ * gap_max is the most entries that may be added in this way. */
 static void set_last_index(struct raftlog *log, struct slot_log *slot, uint64_t last, uint64_t gap_max)
 {
-    /* If `last` is below the base or too far ahead, a record that changed the base was lost. Start again with a base
-     * just before `last`, whose term is unknown. */
+    /* If `last` is below the base or too far ahead, damage has destroyed a record that changed the base. The real base
+     * is then unknown (term 0). Put it at last - 1, so that the loop below adds `last` as a lost entry, which shows
+     * that something is missing. */
     uint64_t gap = last > last_index_of(slot) ? last - last_index_of(slot) : 0;
     if (last < slot->base || gap > gap_max)
         drop_all(log, slot, /* base */ last == 0 ? 0 : last - 1, /* term */ 0);
@@ -151,8 +154,8 @@ static void set_last_index(struct raftlog *log, struct slot_log *slot, uint64_t 
         append_place(log, slot, 0);
 }
 
-/* Removes the entries up to `index` from the slot's log in memory. That entry, which has this term, becomes the
- * base. */
+/* Removes the entries up to `index` from the slot's log in memory. That entry, which has this term, becomes the base.
+ * Does nothing if the base is higher already. */
 static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t term)
 {
     if (index < slot->base)
@@ -176,9 +179,11 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
         resize_places(slot);
 }
 
-/* Detects that damage has destroyed the record of a cut. Called for each record of the slot, with the record's
- * `cuts` field: the number of earlier cuts, and in the lowest bit whether the record is itself a cut. If that number
- * is not the one counted here, a cut is missing. It may have replaced the uncommitted entries, so they are dropped. */
+/* Keeps entries from coming back if damage has destroyed the record of the cut that removed them. Called for each
+ * record of the slot, with the `cuts` field of its header.
+ *
+ * That field says how many cuts were written before the record. slot->cuts says how many have been seen. If they
+ * differ, a cut is missing. It can have removed any entry that was not committed, so all those are dropped. */
 static void detect_missing_cut(struct raftlog *log, struct slot_log *slot, uint32_t cuts)
 {
     uint32_t earlier_cuts = cuts >> 1;
@@ -209,8 +214,11 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     detect_missing_cut(log, slot, reader_le32(&reader));
 
-    /* Most bodies begin with a log index and a term, so read both here. A CUT has no term, and does not use that value.
-     * A STATE has neither, and reads its body from the start, with a copy of the reader. */
+    /* The bodies have these 64-bit numbers:
+     * - ENTRY, MOVED, BASE, RESET: index, term.
+     * - BOUNDS: index and term of the base, last index.
+     * - CUT: index. The read of `term` then fails harmlessly.
+     * - STATE: term, vote, commit index. This case ignores `index` and `term`, and reads from `body` instead. */
     struct reader body = reader;
     uint64_t index = reader_le64(&reader), term = reader_le64(&reader);
 
@@ -223,8 +231,8 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         append_place(log, slot, place);
         break;
     case RECORD_MOVED: /* gives an entry a new place, and keeps the later entries */
-        /* At the start, this copy can be the first record of the entry, because the segment with the original was
-         * deleted. Then extend the slot's index to include it. */
+        /* While the log is loaded, this copy can be the first record of the entry, because the segment with the
+         * original was deleted. Then extend the slot's index to include it. */
         if (index > last_index_of(slot))
             set_last_index(log, slot, index, GAP_MAX);
         if (index > slot->base)
@@ -388,7 +396,8 @@ static enum err seal_last_segment(struct raftlog *log, struct why *why)
     return err;
 }
 
-/* Whether the disk has space to extend the spare file to segment_bytes. */
+/* Whether the spare file can grow to segment_bytes, and still leave a reserve on the disk for the node's other
+ * files. */
 static bool can_extend_spare(const struct raftlog *log, uint64_t segment_bytes)
 {
     return segment_bytes <= log->spare.bytes ||
@@ -406,8 +415,8 @@ static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct 
     record_put_end(&log->first_write);
     fill_cut_counts(log, &log->first_write.records);
 
-    /* Begin with the normal size. Double it until both writes fit. While the disk lacks the space, halve it, as long as
-     * they still fit and the size is a whole number of pages. */
+    /* Choose the size of the file. Begin with the normal size, and double it until it is at least needed_bytes. Then,
+     * while the disk lacks the space, halve it, as long as the half is large enough and is a whole number of pages. */
     uint64_t bytes = next_segment_bytes(log);
     uint64_t needed_bytes = SEGMENT_HEAD_BYTES + log->first_write.records.len + write_bytes + SEAL_BYTES;
     while (bytes < needed_bytes)
@@ -417,8 +426,8 @@ static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct 
 
     enum err err = can_extend_spare(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
 
-    /* can_extend_spare keeps some disk space free for the node's other files. If no segment fits otherwise, use that space,
-     * but take only as many pages as this write needs. */
+    /* can_extend_spare leaves a reserve of disk space for the node's other files. Rather than fail the write, try again
+     * without regard to that reserve, and take only as many pages as are needed. */
     if (err == ERR_DISK_FULL)
         err = extend_spare(log, (needed_bytes + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
     return err;
@@ -477,7 +486,7 @@ static bool is_reusable(const struct raftlog *log, const struct segment *segment
 }
 
 /* Takes the oldest segment out of the list, into *ret, if it has no entries and no readers, and is not the only one.
- * Returns whether it did. */
+ * Returns whether it did. The caller must then delete the file, or make it the spare if is_reusable says so. */
 static bool pop_unneeded_segment(struct raftlog *log, struct segment *ret)
 {
     mutex_lock(&log->lock);
@@ -485,9 +494,8 @@ static bool pop_unneeded_segment(struct raftlog *log, struct segment *ret)
     if (is_unneeded) {
         *ret = log->segments[0];
 
-        /* The file may be kept as the spare and reused. Its old entries then stay on the disk until they are
-         * overwritten. raftlog_get_generations must report the oldest generation that is still on the disk, so save the
-         * file's first generation in `reused_from`. A file that was reused before has its reused_from already. */
+        /* If the file is reused, its old entries stay on the disk until they are overwritten. Record how old they can
+         * be, for raftlog_get_generations. A file that was reused before keeps its earlier value. */
         if (ret->reused_from == 0)
             ret->reused_from = ret->generation;
 
@@ -514,8 +522,7 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     log->files->ops->close(spare.file);
     enum err err = log->files->ops->remove(log->files, spare.number, why);
 
-    /* raftlog_get_generations reports the oldest generation whose data may still be on disk. spare_reused_from was that
-     * generation for the deleted file, so clear it. */
+    /* The old data in the file is gone, so raftlog_get_generations must no longer report its generation. */
     mutex_lock(&log->lock);
     log->spare_reused_from = 0;
     mutex_unlock(&log->lock);
@@ -582,8 +589,9 @@ static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why 
     return err;
 }
 
-/* Writes a batch at the end of the log, in a new segment if necessary, and updates the index. After a sync, removes
- * the segments that are no longer needed. The caller holds write_lock. */
+/* Writes a batch at the end of the log, in a new segment if necessary, and updates the index. An empty batch serves to
+ * sync the earlier writes. After a sync, removes the segments that are no longer needed. The caller holds write_lock,
+ * and clears the batch afterwards. */
 static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why)
 {
     if (batch->count > 0)
@@ -765,7 +773,7 @@ static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_s
 {
     const struct segment *oldest = &log->segments[0];
     size_t chunks_count = (size_t)((oldest->bytes + CHUNK_BYTES - 1) / CHUNK_BYTES), used_chunks_count = 0;
-    free(move->chunks);
+    free(move->chunks); /* those of the previous segment: a renewal uses one struct move for several */
     struct segment_chunk *chunks = move->chunks = alloc_array(chunks_count, sizeof(*chunks));
     for (uint32_t i = first_slot; i < end_slot; i++)
         used_chunks_count += count_in_chunks(log, &log->slots[i], chunks);
@@ -775,7 +783,8 @@ static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_s
     buf_clear(&move->runs);
     uint8_t *data = buf_extend(&move->runs, used_chunks_count * CHUNK_BYTES);
 
-    /* Each pass handles the run of the chunks from `from` to before `to`, which can be empty. */
+    /* Each pass handles the run of the chunks in [from, to), which can be empty. The chunk `to` has no entries, so the
+     * next pass begins after it. */
     for (size_t from = 0, to; from < chunks_count; from = to + 1) {
         uint64_t entries_count = 0;
         for (to = from; to < chunks_count && chunks[to].entries_count > 0; to++)
@@ -804,9 +813,12 @@ static enum err read_in_oldest(struct raftlog *log, uint32_t slot_number, uint64
                        ret);
 }
 
-/* Prepares a segment for `bytes` of moved entries, or sets move->is_disk_full. Moved entries must not use the disk
- * space that the log leaves free for the node's other files (has_space in files.h). An empty segment (bytes is 0) may
- * use that space, because it allows older segments to be deleted. Returns an error only if the disk has failed. */
+/* Allocates the file of the next segment in advance, with room for `bytes` of moved entries. If the disk is full, sets
+ * move->is_disk_full and returns OK, because a move can be left for later.
+ *
+ * prepare_segment alone would use even the disk space that is reserved for the node's other files. Moved entries must
+ * not, so check the space first. The empty segment that begins a renewal (bytes is 0) may use the reserve, because it
+ * allows older segments to be deleted. */
 static enum err reserve_segment(struct raftlog *log, struct move *move, size_t bytes, struct why *why)
 {
     enum err err = ERR_DISK_FULL;
@@ -821,7 +833,8 @@ static enum err reserve_segment(struct raftlog *log, struct move *move, size_t b
  * old segment. */
 static enum err write_moved(struct raftlog *log, struct move *move, struct why *why)
 {
-    /* write_locked will add an END record. A seal includes such a record, so SEAL_BYTES is enough room for it. */
+    /* If the batch needs a new segment, allocate it here, because write_locked would report a full disk as an error.
+     * The batch still lacks its END record. SEAL_BYTES only serves as an upper bound for the size of that record. */
     size_t bytes = move->batch.records.len + SEAL_BYTES;
     enum err err = OK;
     if (move->batch.count > 0 && !fits_in_last_segment(log, bytes))
@@ -835,8 +848,8 @@ static enum err write_moved(struct raftlog *log, struct move *move, struct why *
     return err;
 }
 
-/* Writes copies of the entries that a slot has in the oldest segment. The last copies may remain in move->batch, for
- * the caller to write. */
+/* Writes copies of the entries that a slot has in the oldest segment. Marks a damaged entry as lost instead, and stops
+ * early if the disk is full. The last copies may remain in move->batch, for the caller to write. */
 static enum err move_slot(struct raftlog *log, uint32_t slot_number, struct move *move, struct why *why)
 {
     struct slot_log *slot = &log->slots[slot_number];
@@ -891,7 +904,8 @@ static enum err move_oldest(struct raftlog *log, uint32_t first_slot, uint32_t e
         return OK;
     err = write_locked(log, &move->batch, /* sync */ true, why); /* write_moved has emptied the batch */
 
-    /* write_locked has normally deleted the emptied segment. But it returns early if the log was synced already. */
+    /* write_locked removes empty segments only if it had something to sync. This call covers the other case, in which
+     * the move has written no copies. */
     return err == OK ? remove_unneeded_segments(log, why) : err;
 }
 
@@ -908,8 +922,8 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
     struct move move = {0};
     enum err err = OK;
 
-    /* move_budget_bytes is how much moves may still write. Each ordinary write adds its size, and each move subtracts its
-     * own. So an idle log does not copy the same entries again and again. */
+    /* Each ordinary write adds its size to the budget, and each move subtracts its own. So an idle log does not copy
+     * the same entries again and again. */
     mutex_lock(&log->write_lock);
     if (log->segments_count > 1 && log->move_budget_bytes > 0)
         err = move_oldest(log, slot_number, slot_number + 1, &move, why);
@@ -930,7 +944,7 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
  * RENEWED_FILES_MAX full files hold. The remaining old segments are then left for the next call of raftlog_renew. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
-    struct move move = {.written_bytes = log->renewed_bytes};
+    struct move move = {.written_bytes = log->renewed_bytes}; /* continue the count of the earlier steps */
     uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->max_file_bytes;
     uint32_t emptied_generation = 0, files_count = 0;
     enum err err = OK;
@@ -941,7 +955,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
         if (oldest_generation > log->renew_through)
             break; /* all old segments are gone */
         if (oldest_generation == emptied_generation)
-            break; /* the segment just emptied is still being read; a later write deletes it */
+            break; /* the last pass could not delete it yet (it may have readers); a later synced write will */
         if (files_count == RENEWED_FILES_MAX) {
             log->is_renewal_paused = true;
             break;
@@ -967,7 +981,8 @@ static enum err renew_locked(struct raftlog *log, struct why *why)
     log->renewed_bytes = 0;
     log->is_renewal_paused = false;
 
-    /* The spare file can hold removed entries too. */
+    /* The spare file can hold removed entries too, so replace it with a new file. Allocate that before begin_segment,
+     * which would report a full disk as an error. */
     enum err err = drop_spare(log, why);
     if (err == OK)
         err = reserve_segment(log, &move, /* bytes */ 0, why);

@@ -240,7 +240,7 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
 
     uint8_t kind = bytes.data[RECORD_KIND_AT];
     uint32_t length = length_at(bytes.data);
-    if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret)
+    if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret) /* the tag is the low half of the secret */
         return false;
     if (!has_valid_kind_and_length(bytes.data) || length > bytes.len - RECORD_HEAD_BYTES)
         return false;
@@ -322,7 +322,8 @@ uint32_t record_get_generation(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t 
     if (generation == 0)
         generation = parse_header_copy(head + COPY_BYTES, ret_secret);
 
-    /* A copy that is all zeros is not damage: a crash interrupted the writing or clearing of the header. */
+    /* A file that is not in use has zeros instead of a header: it is new, or was cleared for reuse. If only one copy is
+     * zero, a crash has interrupted the writing or clearing. Neither case is damage. */
     bool has_zero_copy = memcmp(head, zeros, COPY_BYTES) == 0 || memcmp(head + COPY_BYTES, zeros, COPY_BYTES) == 0;
     *ret_is_damaged = generation == 0 && !has_zero_copy;
     return generation;

@@ -41,7 +41,8 @@ static enum err system_error(const char *action, const char *path, struct why *w
 
 /* ---- sources --------------------------------------------------------------------------------------- */
 
-/* Checks that this process may read a file, or a directory and its files. A path that does not exist passes. */
+/* Checks that this process may read a file, or a directory and the files directly in it. A path that does not exist
+ * passes, because this checks only permissions. */
 static enum err check_readable(const char *path, struct why *why)
 {
     struct stat status;
@@ -201,10 +202,11 @@ static bool is_already_source(const struct restore_sources *sources, int fd)
     return false;
 }
 
-/* Adds a backup file that was found in a folder to the sources.
+/* Adds a backup file that was found in a folder to the sources. An unusable file is skipped with a warning if a newer
+ * backup of the same kind (full or differential) was usable. Otherwise it is an error.
  *
- * The caller passes the files newest first, judged by their names. *has_found_usable says whether a newer backup of the same
- * kind (full or differential) was usable. This function sets it if this file is usable. */
+ * The caller passes the files newest first, with one flag *has_found_usable for each kind. This function sets the flag
+ * if this file is usable. */
 static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_found_usable, struct why *why)
 {
     struct why fault = {0};

@@ -105,8 +105,9 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     if (end > replica->last.index)
         err = advance_through_log(store, replica, end, commit_index);
 
-    /* The node stopped during an install, so the rows are unusable. The install was copying the slot as of the entry
-     * `target`. Count that entry as the last one, so that the restore notices if its other sources are older. */
+    /* If the node stopped during an install, the rows are unusable. But the install's target proves that the slot's log
+     * had reached that entry on another node. Count it as the last entry, so that the restore notices if its other
+     * sources are older. */
     if (marker.install.kind != RAFT_INSTALL_NONE) {
         if (pos_is_newer(marker.install.target, replica->last))
             replica->last = marker.install.target;
@@ -164,6 +165,8 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
 
     assert(ret->applied.index <= ret->committed.index);
     assert(ret->committed.index <= ret->last.index);
+
+    /* A replica without any usable entry has no data, and counts as absent. */
     ret->source = is_usable && ret->last.index > 0 ? source : NULL;
     return OK;
 }
@@ -224,7 +227,7 @@ static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, st
     }
 
     buf_done(&next_cursor);
-    ret_end->number = info.next_number;
+    ret_end->number = info.next_number; /* chunks are numbered from 0, so this is their count */
     return err == OK ? msg_source_end(source, info.cursor, ret_end, why) : err;
 }
 
@@ -233,7 +236,8 @@ static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, st
 static enum err copy_rows(const struct replica *replica, struct msg *from, struct msg *to, struct store *scratch,
                           struct why *why)
 {
-    /* A sink needs a marker that is not empty. Its text does not matter here. */
+    /* The sink stores `marker` in the row that marks the install as unfinished, and requires that it is not empty. Any
+     * text will do, because the scratch store is thrown away. */
     const struct msg_sink_options options = {.slot = replica->slot,
                                              .kind = MSG_INSTALL_FULL,
                                              .target = replica->applied,
