@@ -48,7 +48,7 @@ static void answer_request(struct group *group, struct node_call *call)
     bool is_well_formed = reader_is_done(&reader) && text.len <= JOBS_REQUEST_TEXT_MAX;
 
     /* To attest an erasure, the node needs some stored rows in memory. If they are not there, attest_ensure_rows has
-     * another thread read them. The call stays open, and comes here again after the read. */
+     * another thread read them, and returns false. This function is then called again after the read. */
     if (is_well_formed && kind == NODE_JOB_ASK_ATTEST && !attest_ensure_rows(group, call, text))
         return;
 

@@ -140,16 +140,17 @@ static void add_writes(struct group *group, const struct raft_update *update)
                              &(struct raftlog_state){update->term, update->vote, update->commit});
     }
 
-    /* An update that writes something has a ticket, and asks for a sync. The core waits for that ticket, for example to
-     * acknowledge the entries. So attach it to the batch, in a struct disk_ticket. */
+    /* An update that writes something has a ticket; seq is 0 otherwise. The core must learn when these writes are
+     * durable, for example to acknowledge the entries. So attach the ticket to the batch: the disk thread reports it
+     * after the sync. */
     if (update->seq != 0) {
         struct disk_ticket *ticket = disk_add_ticket(node);
         ticket->slot = group->slot;
         ticket->seq = update->seq;
 
-        /* That struct also says what to record in the promise file: the term, the vote, and the end of the acknowledged
-         * log (update->promised). That end normally only grows. is_rewritten allows it to go back, because a truncation
-         * or an install has replaced entries. */
+        /* The ticket also carries this slot's row of the promise file: the term, the vote, and the last log entry that
+         * this node acknowledges (update->promised). That entry normally only moves forward. It may move back if a
+         * truncation or an install has rewritten the log. */
         ticket->is_rewritten = update->truncate_from != 0 || (update->flags & RAFT_UPDATE_INSTALLED) != 0;
         ticket->promise = (struct promise_row){.term = group->term,
                                                .vote = group->vote,
@@ -262,9 +263,9 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
 
-        /* The entries could not be read, or the node has failed. If an entry is damaged, the core would ask for it
-         * again at once, in vain. So report the peer as unreachable, which makes the core wait until the next
-         * heartbeat. */
+        /* Nothing is sent, because no entry could be read or the node has failed. If the cause is a damaged entry, the
+         * core would at once ask to send it again, and the read would fail again. Reporting the peer as unreachable
+         * makes the core wait until the next heartbeat instead. */
         if (group_log_has_damaged(group))
             raft_unreachable(group->raft, packet->to);
     }
@@ -354,8 +355,8 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
     group->applying = to;
 }
 
-/* Copies the leader and this node's role from the update to the group. A change is published to other threads in
- * this turn (view_due). */
+/* Copies the leader and this node's role from the update to the group. After a change, has the node's status published
+ * to other threads at the end of this turn. */
 static void copy_leader_and_role(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
@@ -399,6 +400,7 @@ static void update_outgoing_installs(struct group *group, const struct raft_upda
  * delayed, because the leader sends the commit index at once for them. */
 static void schedule_commit_report(struct group *group)
 {
+    /* An empty link means that no such packet is scheduled for this group yet. */
     if (list_is_empty(&group->commit_due) && raft_owes_commit(group->raft)) {
         group->commit_due_ms = group->node->now_ms + NODE_COMMIT_REPORT_MS;
         list_append(&group->node->commits_due, &group->commit_due);
@@ -421,9 +423,9 @@ void ready_report_commits(struct node *node)
     }
 }
 
-/* Drops entries from the log tail once all active members have them and they are being applied here; such entries
- * are durable. They are rarely needed again, and freeing them at once lets new entries reuse memory that is still in
- * the CPU cache. */
+/* Drops the entries from the log tail that are no longer needed for sending or applying: all active members have them,
+ * and they are queued to be applied here. Only durable entries are queued, so they can still be read from the disk.
+ * Freeing them at once lets new entries reuse memory that is still in the CPU cache. */
 static void evict_replicated_entries(struct group *group)
 {
     raft_index replicated_index = raft_shared_index(group->raft);
@@ -439,12 +441,13 @@ static void carry_out_update(struct group *group)
     uint64_t tail_bytes_before = group->tail.bytes;
     assert(node->tail_bytes >= tail_bytes_before);
 
-    /* Detect a change of leader now, while the group still has the old leader and term. */
+    /* Compare the update with the group now, because the steps below overwrite its leader, role and term. If the leader
+     * has changed, also record whether that was a planned transfer, so that it is not reported as an outage. */
     bool is_leader_changed = update.leader != group->leader || update.role != group->role;
     group_note_leader(group, update.leader, update.term);
 
-    /* Step 1: write the log. The group has kept the payloads of the new entries alive until now. It can release them
-     * after add_writes, because the log tail then has its own references. */
+    /* Step 1: write the log. The core only borrows the payloads of new entries, so the group has kept a reference to
+     * each since it arrived. After add_writes, the log tail has its own references, and these can go. */
     add_writes(group, &update);
     group_release_payloads(group);
     if (update.flags & RAFT_UPDATE_CONFIG)

@@ -189,8 +189,9 @@ static bool is_replaying(const struct group *group)
     if (group->applied >= group->last_at_start || replica_is_halted(group))
         return false;
 
-    /* The last entries can be applied only when a leader confirms them, so allow a new leader a second for that. After
-     * that, the replica probably needs an install, which can take long and does not count as replaying. */
+    /* Part of the old log is unapplied. That counts as replaying while the disk thread has entries to apply. The log's
+     * last entries must first be confirmed by a leader, so it also counts in the first second of a new leader. A
+     * replica that is still stuck then probably needs an install, which can take long and does not count. */
     bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
     return group->applied < group->applying || has_new_leader;
 }
@@ -259,8 +260,9 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
     ret->tail_bytes = node->tail_bytes; /* the size of the newest Raft log entries, which are kept in memory */
     ret->log_max_bytes = node->options.log_max_bytes;
 
-    /* ret->overdue has one element for each kind of background work, such as purges or expiry. The functions below
-     * leave in each element the work that is most overdue. */
+    /* ret->overdue has one element for each kind of background work, such as purges or expiry. Each function below
+     * overwrites an element if it has work of that kind which is more overdue. Only leaders run delete jobs and collect
+     * the proofs that a purge is complete. */
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);
@@ -385,11 +387,11 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
 
-        /* So far, item->unheard marks each replica that did not answer this call. The result has is_silent for that. */
+        /* Distinguish two cases: a replica is *silent* if it did not answer this call, and *unheard* if it has never
+         * replied to this leader at all. fan_out cannot tell them apart, and has set `unheard` for both. */
         item->is_silent = item->unheard;
 
-        /* In the result, item->unheard means that the applied index is unknown. But Raft knows that index if the
-         * replica has ever replied to this leader. */
+        /* If the replica is only silent, take its applied index from its last reply to the leader's Raft core. */
         if (item->unheard && peer != NULL && !peer->unheard) {
             item->unheard = false;
             item->applied = peer->applied;
@@ -442,11 +444,13 @@ static uint32_t count_voters_up(const struct node *node, const struct node_slot 
     return ret;
 }
 
-/* Returns whether a leadership transfer began recently, and enough voters are up to complete it. A node without a
- * replica does not see transfers, so it assumes that one began at its last contact with the leader. Call it under
+/* Returns whether a leadership transfer began recently, and enough voters are up to complete it. Call it under
  * view_lock. */
 static bool is_in_handover(const struct node *node, const struct node_slot *view, uint64_t now_ms)
 {
+    /* A node with a replica has recorded when the last transfer began. A node without one does not see transfers. It
+     * assumes that a leader which has fallen silent was stopped, and began a transfer at the last contact. In both
+     * cases, the time is 0 if there is none. */
     const struct peer *leader = view->holds ? NULL : node_find_peer(node, view->leader);
     uint64_t since_ms = leader != NULL ? leader->contact_ms : node->driver->views->handovers_ms[view->slot];
     uint32_t up = count_voters_up(node, view, now_ms);
@@ -469,8 +473,8 @@ static bool slot_is_degraded(const struct node_slot *view, const struct node *no
     if (view->amnesia || view->installing || view->quarantined)
         return true;
 
-    /* wanted_count comes from the member table. The second number also allows for configured nodes that have not joined
-     * yet. */
+    /* The slot has too few voters if it has fewer than the member table assigns to it (wanted_count), or fewer than it
+     * should have once all configured nodes have joined (peers_count_wanted_copies). */
     if (view->voters_count < MAX(view->wanted_count, peers_count_wanted_copies(node)))
         return true;
 
@@ -507,6 +511,7 @@ struct node_copies node_get_copies(struct node *node)
     }
     mutex_unlock(&node->view_lock);
 
+    /* A node that has not joined a cluster yet (its history id is 0) reports no copies as up. */
     bool is_in_cluster = node_history(node) != 0;
     return (struct node_copies){.wanted = wanted, .up = is_in_cluster ? fewest : 0};
 }
@@ -527,7 +532,8 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
 
-    /* digest_index is the last log entry that the stored rows reflect. The store has that index in memory. */
+    /* Although the digest is not read, digest_index can be set: it is the last log entry that was applied to the stored
+     * rows, and the store has that index in memory. */
     store_last_applied(node->store, slot, &applied);
     ret->has_counts = false;
     ret->digest_index = applied.index;
@@ -540,8 +546,8 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     if (!node_get_slot_without_counts(node, slot, ret))
         return false;
 
-    /* A caller that must not block forbids disk reads on its thread first. store_would_have_waited then tells whether a
-     * read was refused, which makes `state` unusable. */
+    /* When node_try_get_slot calls this function, the store refuses reads that would wait for the disk.
+     * store_would_have_waited tells whether it has refused one, which makes `state` unusable. */
     ret->has_counts = msg_get_slot_state(node->msg, slot, &state, /* why */ NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;

@@ -36,7 +36,7 @@ static void run_work_of_each_second(struct node *node)
 {
     node->driver->second_ms = node->now_ms;
     peers_each_second(node);
-    disk_want_upkeep(node);
+    disk_want_upkeep(node); /* has the disk thread measure the free space */
     upkeep_each_second(node);
     delete_jobs_each_second(node);
     proofs_each_second(node);
@@ -64,13 +64,15 @@ static void count_suspension(struct node *node, uint64_t boot_ms)
 
 void node_update_clock(struct node *node)
 {
-    /* The boot clock gains on the monotonic one while the machine is suspended. Read it first, so that a delay between
-     * the two readings does not look like such a gain. */
+    /* A suspension of the machine shows as the boot clock getting ahead of the monotonic clock, which stands still
+     * meanwhile. Read the boot clock first: in the other order, a delay between the two readings would look like a
+     * suspension. */
     uint64_t boot_ms = node->world.boot_ms(node->world.arg);
     node->now_ms = node_now_us(node) / 1000;
     count_suspension(node, boot_ms);
 
-    /* After a pause, all missed ticks at once would make the election timers expire. So skip all but the last few. */
+    /* If the process was paused, many ticks are due. Running them all would make the election timers expire although
+     * the leaders may be well. So leave only NODE_TICKS_MAX of them due, and mark the others as done. */
     uint64_t due_ticks = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
     if (due_ticks <= NODE_TICKS_MAX)
         return;
@@ -147,7 +149,7 @@ void node_turn(struct node *node)
     }
 
     /* Another thread sets `draining` to stop the node. The first turn that sees it begins to hand over the leaderships,
-     * and asks running checks of the data to end. has_begun_drain records that this has begun. */
+     * and asks running checks of the data to end. */
     if (atomic_load_explicit(&node->draining, memory_order_relaxed) && !node->has_begun_drain) {
         node->has_begun_drain = true;
         route_drain(node);
@@ -167,7 +169,7 @@ void node_turn(struct node *node)
 
     uint64_t ticked_before_ms = node->driver->ticked_ms;
     run_due_ticks(node);
-    if (node->is_failed) /* disk_watch has found that the disk hangs */
+    if (node->is_failed) /* a tick stops the node if it finds that the disk hangs */
         return;
 
     /* End the calls that have timed out, and let background work propose its commands. */

@@ -41,8 +41,9 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
 
-    /* A command that returns from its check passes. A slot with several voters needs no check, because another voter
-     * can take over. Its commands pass too, unless they would overtake some that were queued while it had one voter. */
+    /* Two kinds of commands pass at once. One has already waited here, and was restarted after a successful check. The
+     * other is for a slot with several voters, where another voter can take over if this one halts. But even that
+     * command must not overtake those that were queued while the slot had only one voter. */
     bool is_queue_empty = list_is_empty(&calls->unchecked);
     if (call->priv.is_checked || (is_queue_empty && !group_is_only_voter(group)))
         return true;
@@ -127,8 +128,8 @@ static void restart_call(struct group *group, struct node_call *call)
     route_dispatch(group, call);
 }
 
-/* Starts or refuses the waiting commands of a slot in their order, up to the first whose prefetch still runs. Both
- * remove the command from calls->unchecked. */
+/* Goes through the waiting commands of a slot in their order, and stops at the first whose prefetch still runs.
+ * Restarts each command whose rows could be read, and refuses the others. Either way, the command leaves the list. */
 static void resume_commands(struct group_calls *calls)
 {
     for (struct list *item = list_first(&calls->unchecked); item != NULL; item = list_first(&calls->unchecked)) {

@@ -66,10 +66,10 @@ static void add_former_item(struct fan *fan, struct node_admin_item item)
     if (has_purged || has_no_rows || fan->free_items == 0)
         return;
 
-    /* The client takes item.applied < delete_index to mean that the node can still return the deleted messages. But a
-     * node that has left the slot serves no reads of it, and will never apply the delete. So report the delete as
-     * applied if the node confirms that it has left, or has not answered (unheard): this node knows that it is no
-     * member. The item still shows the delete as not purged. */
+    /* The client takes item.applied < delete_index to mean that the node can still return the deleted messages. A node
+     * that has left the slot will never apply the delete, but it serves no reads of the slot either. So report the
+     * delete as applied if the node confirms that it has left. Do the same if it has not answered (unheard), because
+     * the Raft configuration here shows that it has left. The delete still counts as not purged. */
     if (item.unheard || strcmp(item.skipped_reason, NODE_FORMER_REPLICA) == 0)
         item.applied = delete_index;
 
@@ -94,6 +94,7 @@ static void part_done(struct node_call *call, void *arg)
     struct fan_part *part = arg;
     struct fan *fan = part->fan;
 
+    /* A node answers with a single item, about itself. If there is no answer, the item is marked as unheard. */
     struct node_admin_item item = {.unheard = true};
     if (call->err == OK && call->admin != NULL && call->admin->items_count > 0)
         item = call->admin->items[0];

@@ -98,9 +98,10 @@ void forward_lost(struct node *node, node_id peer)
     }
 }
 
-/* Called when the slot has a new leader, for the calls that were sent to a former one. That node either answers soon,
- * or is cut off and never answers. So a read goes to the new leader. Any other call may already have had an effect, and
- * only gets a shorter deadline. */
+/* Called when the slot has a new leader. Handles the calls that still wait for a response from a former leader, which
+ * either answers soon or is cut off and never answers. A read is simply sent again, to the new leader. Any other call
+ * may already have had an effect, and must not be repeated. Its deadline is shortened, so that its client does not wait
+ * long in vain. */
 void forward_leader_changed(struct group *group)
 {
     struct node *node = group->node;
@@ -180,7 +181,8 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
             return;
     }
 
-    /* If the refusal is only temporary, let the call wait for the next leader. */
+    /* The call was not sent on: no other leader was named, or the sending failed. If the refusal is only temporary, let
+     * the call wait here and start again. ERR_CONFIG_PENDING means that the slot is changing its members. */
     bool does_not_lead = err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_TRANSFERRING;
     bool starts_or_stops = err == ERR_STARTING || err == ERR_STOPPING;
     bool may_succeed_soon = does_not_lead || starts_or_stops || err == ERR_CONFIG_PENDING;
@@ -345,7 +347,7 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
     struct node_call *call = &remote->call;
     *remote = (struct remote_call){.node = node, .from = from, .id = request->id};
     call->slot = request->slot;
-    call->deadline_ms = node->now_ms + request->deadline_ms;
+    call->deadline_ms = node->now_ms + request->deadline_ms; /* the request has the time that is left */
     call->priv.hops = request->hops;
     call->priv.is_remote = true;
     call->on_done = remote_done;

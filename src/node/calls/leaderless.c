@@ -34,8 +34,7 @@ static bool is_between_leaders(const struct group *group)
     if (group->leader != 0)
         return true;
 
-    /* Wait only if the loss is recent. The time is that of the last change of group->leader, here to none. It is 0 if
-     * this node has never seen a leader. */
+    /* Wait only if the leader was lost recently. The time is 0 if this node has never seen a leader. */
     return group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS;
 }
 

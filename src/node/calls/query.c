@@ -71,8 +71,8 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
         if (id == node->options.id || id == leader || id == call->priv.avoided)
             continue;
 
-        /* Skip a peer only if the connection to it has broken (`lost`). Silence does not show that it is down, because
-         * followers seldom send packets to each other. */
+        /* Skip a peer only if the link to it has broken. Silence does not show that it is down, because followers
+         * seldom send packets to each other. */
         const struct peer *peer = node_find_peer(node, id);
         if (peer != NULL && !peer->lost && send_read(group, call, id))
             return true;
@@ -80,14 +80,14 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
     return false;
 }
 
-/* Refuses a read that this node cannot serve. The text tells the client why: the replica here is not readable, the node
- * has not joined the cluster, or it has no replica. Once the node has joined, the text ends with `outcome`, which says
- * why forwarding has failed, or is "" if that was not tried. */
-static void refuse_unready(struct group *group, struct node_call *call, enum err err, const char *outcome)
+/* Refuses a read that this node cannot serve, with a text that tells the client why: the replica here is not readable,
+ * the node has not joined the cluster, or it has no replica. In the first and last case, `forward_failure` is appended.
+ * It says why no other node has answered instead, or is "" if none was asked. */
+static void refuse_unready(struct group *group, struct node_call *call, enum err err, const char *forward_failure)
 {
     char text[256];
     if (atomic_load(&group->holds)) {
-        (void)snprintf(text, sizeof(text), "%s%s", READ_UNREADY_TEXT, outcome);
+        (void)snprintf(text, sizeof(text), "%s%s", READ_UNREADY_TEXT, forward_failure);
     } else if (group->node->published_identity[0] == 0) { /* the node has no cluster identity */
         (void)snprintf(text, sizeof(text), "node %u is not part of the cluster yet: ask another node",
                        (unsigned)group->node->options.id);
@@ -96,7 +96,7 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
         if (group_node_to_ask(group) != 0)
             (void)snprintf(other, sizeof(other), "node %u", (unsigned)group_node_to_ask(group));
         (void)snprintf(text, sizeof(text), "node %u holds no replica of slot %u: ask %s%s",
-                       (unsigned)group->node->options.id, group->slot, other, outcome);
+                       (unsigned)group->node->options.id, group->slot, other, forward_failure);
     }
 
     refuse(group, call, err, text);
@@ -114,7 +114,7 @@ void query_elsewhere(struct group *group, struct node_call *call)
      * *history*, an id that is part of every paging cursor. A new node does not know the history yet. */
     bool knows_history = node_history(group->node) != 0;
     if (!is_forwardable || !knows_history) {
-        refuse_unready(group, call, ERR_UNREADY, /* outcome */ "");
+        refuse_unready(group, call, ERR_UNREADY, /* forward_failure */ "");
         return;
     }
 
@@ -154,9 +154,10 @@ void query_ask_another(struct group *group, struct node_call *call, const char *
     if (leaderless_wait_to_retry(group, call))
         return;
 
-    char outcome[160];
-    (void)snprintf(outcome, sizeof(outcome), "; node %u was asked instead: %s", (unsigned)last_asked, text);
-    refuse_unready(group, call, ERR_UNREADY, outcome);
+    char forward_failure[160];
+    (void)snprintf(forward_failure, sizeof(forward_failure), "; node %u was asked instead: %s", (unsigned)last_asked,
+                   text);
+    refuse_unready(group, call, ERR_UNREADY, forward_failure);
 }
 
 void query_leader_changed(struct group *group, struct node_call *call)
@@ -164,6 +165,7 @@ void query_leader_changed(struct group *group, struct node_call *call)
     struct node *node = group->node;
     node_id leader = group_node_to_ask(group);
 
+    /* Keep waiting if there is no other node to ask, or if the read is already at the new leader. */
     if (leader == 0 || leader == call->priv.forwarded_to)
         return;
 
@@ -261,8 +263,9 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     waiter_finish(node, call, err, reason);
 }
 
-/* Whether another node's answer has a number of items that the query allows. Two kinds of queries contain a list:
- * CHANGES gets at most one item for each element, and LAGS exactly one. Other kinds are not checked. */
+/* Returns whether another node's answer has as many items as the query allows. A CHANGES query lists readers, and gets
+ * at most one item for each. A LAGS query gets exactly one item for each element of its list. Answers to other kinds of
+ * queries are not checked. */
 static bool fits_query(const struct msg_answer *answer, const struct msg_query *query)
 {
     if (query->kind == MSG_QUERY_CHANGES)
@@ -296,6 +299,7 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
         return why_set(why, ERR_UNREADY, "node %u sent a malformed answer", (unsigned)call->served_by);
     }
 
+    /* The answer is well formed, but may say that the query failed on the other node. */
     if (ret->err != OK)
         return why_set(why, ret->err, "%.*s", (int)ret->text.len, (const char *)ret->text.data);
     return OK;
@@ -405,7 +409,8 @@ static bool try_short_query(struct node *node, struct msg_query query, struct ar
     if (query.kind != MSG_QUERY_PAGE || query.page.limit > SHORT_PAGE_MESSAGES)
         return false;
 
-    /* The size of a page is unknown until it is read. So read only so much, and give up if the page is cut short. */
+    /* The size of a page is unknown until it is read. So lower its byte limit (0 means none) to SHORT_PAGE_BYTES. If
+     * more messages follow although the page has fewer than requested, that limit may have cut it short: give up. */
     if (query.page.max_bytes == 0 || query.page.max_bytes > SHORT_PAGE_BYTES)
         query.page.max_bytes = SHORT_PAGE_BYTES;
     if (node_try_ask(node, &query, arena, ret, NULL) != OK)
@@ -546,7 +551,7 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
     struct node_call *call = &remote->call;
     call->kind = NODE_CALL_READ;
     call->slot = request->slot;
-    call->deadline_ms = node_now_us(node) / 1000 + request->deadline_ms;
+    call->deadline_ms = node_now_us(node) / 1000 + request->deadline_ms; /* the request has the time that is left */
     call->priv.hops = request->hops;
     call->priv.is_remote = true;
     call->on_done = on_read_call_done;

@@ -59,8 +59,8 @@ static void read_end(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, OK, NULL);
 }
 
-/* Returns whether the read need not wait any longer: its log index is applied, and is_restored is not set. That flag
- * holds back all reads after a restore, until the messages that have expired since the backup are deleted. */
+/* Returns whether the read need not wait any longer: its log index is applied. After a restore from a backup, the
+ * messages that have expired since the backup must also have been deleted. */
 static bool is_satisfied(const struct group *group, const struct node_call *call)
 {
     return call->priv.index <= group->applied && !group->is_restored;
@@ -108,8 +108,8 @@ static void read_local(struct group *group, struct node_call *call)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* The replica cannot be read if it has lost entries, is being replaced, or has wrong rows. A local read is never
-     * forwarded, so it is refused. */
+    /* The replica cannot be read if it has lost entries, is being replaced, or has wrong rows. query_elsewhere always
+     * refuses a local read. */
     if (status.amnesia || status.installing || status.quarantined) {
         query_elsewhere(group, call);
         return;
@@ -153,7 +153,7 @@ void read_start(struct group *group, struct node_call *call)
     assert(call->kind == NODE_CALL_READ);
     struct node *node = group->node;
 
-    /* Count each read once. A read that had to wait for a leader comes here again, with wait_until_ms set. */
+    /* Count each read once, although a read that had to wait for a leader comes here again. */
     bool has_waited = call->priv.wait_until_ms != 0;
     if (!has_waited)
         STAT_ADD(node, reads_total, 1);
@@ -161,6 +161,7 @@ void read_start(struct group *group, struct node_call *call)
     if (replica_is_absent(group)) {
         query_elsewhere(group, call);
     } else if (group->state == REPLICA_HALTED) {
+        /* A damaged row has stopped the slot, and no other node could answer instead. */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
@@ -186,7 +187,7 @@ static void read_index_refused(struct group *group, struct node_call *call, enum
         list_remove(&call->priv.link);
         if (!leaderless_wait(group, call))
             waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
-    } else if (err == ERR_UNREADY) {
+    } else if (err == ERR_UNREADY) { /* the replica here is not readable */
         query_elsewhere(group, call);
     } else {
         waiter_finish(group->node, call, err, NULL);

@@ -27,9 +27,9 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
-        /* Remember the last entry that erases names of users or channels. A background task (upkeep/sender_sweep.c)
-         * copies names from the store into commands of its own. This index tells the task whether a name that it has
-         * read may be erased by now, and so must not enter the log again. */
+        /* These two commands erase names of users or channels, which must not enter the log again afterwards. A
+         * background task (upkeep/sender_sweep.c) reads names from the store, and later proposes commands that contain
+         * them. From this index, the task can tell whether an erasure has come in between. */
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
@@ -244,11 +244,12 @@ void route_transfer(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Do not start a transfer to a node that is down, because the slot accepts no commands during a transfer. */
+    /* Do not start a transfer to a node that is down, because the slot accepts no commands during a transfer. If no
+     * successor was found, transfer.to is still 0, which counts as down. */
     enum err err = ERR_CONFLICT;
     if (node_peer_is_up(node, call->transfer.to))
         err = raft_transfer(group->raft, call->transfer.to);
-    if (err == ERR_IGNORED || err == ERR_CONFLICT) { /* the target cannot lead */
+    if (err == ERR_IGNORED || err == ERR_CONFLICT) { /* the core rejects the target, or it is down */
         const char *text = has_named_target ? "that node cannot lead this slot: it must be a voter that is up, "
                                               "has not lost data, and has no slow disk"
                                             : "no other voter of this slot is up and has all entries";
@@ -312,7 +313,8 @@ void route_drain(struct node *node)
             group_mark_dirty(group);
     }
 
-    /* Tell each core that this node is no longer willing to lead. */
+    /* Keep this node from being elected again. The next call tells each core whether the node may lead, and a node that
+     * is stopping may not. */
     disk_report(node);
 }
 

@@ -21,10 +21,9 @@ struct calls {
     struct queue_batch taken;
 
     /* admission.c */
-    /* under_way: commands in progress. window: the adaptive limit for that number. Thread: any; only the loop sets
-     * window */
+    /* window is the adaptive limit for under_way. Thread: any; only the loop sets window */
     atomic_uint_fast64_t under_way, window;
-    uint64_t answered, late; /* commands that have ended since the last tick, and the slow ones among them */
+    uint64_t answered, late; /* since the last tick; late: those that ended late */
 
     /* waiter.c: every open call is in deadlines, and in exactly one list */
     struct heap deadlines;
@@ -34,7 +33,7 @@ struct calls {
     uint32_t leaderless_count; /* leaderless.c: calls that wait for a leader, in all groups */
 
     struct list checking; /* checked.c: the struct group_calls that may have calls in `unchecked` */
-    struct list fetching; /* checked.c: calls other than commands that wait for a prefetch */
+    struct list fetching; /* checked.c: calls that wait for a prefetch, and need not keep their order */
 
     /* forward.c: calls that other nodes carry out */
     struct list forwarded;
@@ -89,9 +88,10 @@ bool checked_allows(struct group *group, struct node_call *call);
 void checked_release_prefetch(struct node_call *call);
 
 /* ---- leaderless.c ---------------------------------------------------------------------------- */
-/* These functions let a call wait for the next leader. They return false if it cannot wait: the caller must then
- * refuse it. leaderless_wait is for a node that knows no leader, and waits only if the slot had one recently.
- * leaderless_wait_to_retry is for a call that a supposed leader has refused without proposing it. */
+/* Both functions put a call aside, and start it again at the next tick or when the slot gets a new leader. They return
+ * false if the call cannot wait, for example because it has waited too long: the caller must then refuse it. The first
+ * one also returns false unless the leader is changing or was lost only recently. The second one is for a call that a
+ * supposed leader has refused without proposing it. */
 bool leaderless_wait(struct group *group, struct node_call *call);
 bool leaderless_wait_to_retry(struct group *group, struct node_call *call);
 void leaderless_retry(struct group *group); /* restarts the group's waiting calls */

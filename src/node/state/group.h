@@ -44,16 +44,16 @@ struct group {
 
     /* Copied from the last update of the Raft core */
     _Atomic enum raft_role role; /* Any thread may read it */
-    node_id leader;
-    uint64_t leader_since_ms;
+    node_id leader;              /* 0: none is known */
+    uint64_t leader_since_ms;    /* when `leader` last changed, also to 0; 0: never */
     /* When the previous leader handed over its leadership; 0: that leader failed instead. On a node without a replica,
      * members/ sets this field */
     uint64_t handover_ms;
     raft_term term;
     node_id vote;
     raft_index commit;
-    /* After a restart, the log is applied again. The node is ready when this index is applied. It decreases if the end
-     * of the log is replaced. */
+    /* The last index of the log when the node started; it decreases if the end of that log is replaced. The node
+     * reports that it is ready only when it has applied this index. */
     raft_index last_at_start;
     /* Valid on a leader that sweeps the slot (upkeep/sender_sweep.c): no entry after this log index is a DELETE_JOB
      * or a FORGET, which remove names. */
@@ -73,8 +73,8 @@ struct group {
     struct list held;     /* struct held: packets that must not be sent until a later ticket is durable */
     uint32_t held_count;
 
-    /* The last entry that was given to the disk thread, and the last applied one */
-    raft_index applying, applied;
+    raft_index applying;                    /* the last entry that was queued for the disk thread to apply */
+    raft_index applied;                     /* the last entry that the disk thread has applied */
     atomic_uint_fast64_t published_applied; /* a copy of `applied` for other threads */
     /* The replica counts as up to date (calls/read.c) before this time of world.boot_ms; 0: it never was. Any thread
      * may read it */

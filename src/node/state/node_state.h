@@ -27,7 +27,7 @@ struct node {
     bool has_no_member_list; /* 'cluster.members' is empty: the node is configured to run alone */
 
     uint64_t now_ms;      /* monotonic time of this turn */
-    int64_t suspended_ms; /* world.boot_ms minus monotonic time, as far as the Raft cores have been told */
+    int64_t suspended_ms; /* total time that the machine was suspended, as last reported to the Raft cores */
     struct node_clock clock;
     struct arena scratch; /* emptied at the end of each turn */
 
@@ -59,7 +59,7 @@ struct node {
     /* members/grow.c: a node of 'cluster.members' has data of another cluster, so writes are refused */
     atomic_bool is_disputed;
     atomic_bool meets_rival; /* members/restored.c: the cluster for which this node has stopped still serves */
-    atomic_bool is_asking;   /* members/restored.c: see node_is_asking */
+    atomic_bool is_asking;   /* after a restore, the node still asks whether the old cluster runs */
     struct stats stats;
 
     /* Owned. Each of these structs is visible only in the file or directory named here. */
@@ -84,7 +84,7 @@ struct node {
     struct jobs *job_table;               /* jobs/. Any thread may use this field and the next three */
     struct check_jobs *check_jobs;
     struct compaction *compaction;
-    atomic_uint_fast64_t history; /* node_history */
+    atomic_uint_fast64_t history; /* id of the cluster's history, new after each restore; 0: in no cluster yet */
 
     /* The remaining fields are for other threads. Only the loop changes them, under view_lock. */
     struct mutex view_lock;
