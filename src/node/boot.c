@@ -299,13 +299,13 @@ static enum err read_quarantine_mark(struct node *node, slot_id slot, struct loa
     return OK;
 }
 
-/* Sets group->is_restored if the store has the mark that a restore from a backup leaves. */
+/* Sets group->awaits_expiry_after_restore if the store has the mark that a restore from a backup leaves. */
 static enum err read_restore_mark(struct node *node, struct group *group, struct loaded_slot *loaded, struct why *why)
 {
     struct bytes bytes;
     enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, group->slot, STORE_SLOT_RESTORED,
                                         &loaded->value, &bytes);
-    group->is_restored = err == OK;
+    group->awaits_expiry_after_restore = err == OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return slot_error(group->slot, err, "cannot read the mark of a restore", /* index */ 0, why);
     return OK;

@@ -56,9 +56,9 @@ static void group_applied(struct group *group, raft_index index)
     assert(index > group->applied && index <= group->applying);
 
     /* A node is ready only when it has applied the log that it found at its start (up to last_at_start). Until then,
-     * publish each step at once (view_due) to the threads that report readiness. */
+     * publish each step at once (is_publish_due) to the threads that report readiness. */
     if (group->applied < group->last_at_start)
-        group->node->view_due = true;
+        group->node->is_publish_due = true;
     group->applied = index;
     raft_applied(group->raft, index);
     group_mark_dirty(group);

@@ -26,8 +26,8 @@ struct outage {
 
 /* node->driver: the state of the files directly in src/node. */
 struct driver {
-    uint64_t ticked_ms, second_ms; /* turn.c: time of the last tick, and of the last once-a-second work */
-    struct node_boot boot;         /* boot.c: kept for groups that are started again; boot.limits points to `limits` */
+    uint64_t last_tick_ms, last_each_second_ms; /* turn.c: time of the last tick, and of the last once-a-second work */
+    struct node_boot boot; /* boot.c: kept for groups that are started again; boot.limits points to `limits` */
     struct raft_options limits;
     struct tune *tune;   /* owned: tune.c */
     struct views *views; /* owned: stats.c; under view_lock */

@@ -152,7 +152,7 @@ static void driver_new(struct node *node, const struct node_boot *boot)
     }
 
     /* The timers of the next tick and of the once-a-second work start now. */
-    driver->ticked_ms = driver->second_ms = node->now_ms;
+    driver->last_tick_ms = driver->last_each_second_ms = node->now_ms;
     tune_new(node);
     stats_new(node);
 }
@@ -173,7 +173,7 @@ static void groups_new(struct node *node)
         group_init(&node->groups[i], node, i);
 
     list_init(&node->dirty);
-    list_init(&node->touched);
+    list_init(&node->stats_stale);
     list_init(&node->commits_due);
 }
 

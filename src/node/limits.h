@@ -6,7 +6,7 @@
 enum {
     /* a turn of the loop */
     NODE_TICKS_MAX = 3,           /* ticks per turn; after a longer pause the other ticks are skipped */
-    NODE_TAKES_MAX = 8,           /* times per turn that ready.c collects a core's output; the rest waits a turn */
+    NODE_UPDATES_MAX = 8,         /* times per turn that ready.c collects a core's output; the rest waits a turn */
     NODE_SECOND_MS = 1000,        /* interval at which the *_second functions do their periodic work */
     NODE_OUTAGE_MS = 3000,        /* slots without a majority for this long are logged */
     NODE_COMMIT_REPORT_MS = 10,   /* if no entry carries a new commit index within this time, a separate packet does */

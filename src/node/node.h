@@ -247,16 +247,16 @@ struct node_call_private {
     uint64_t id; /* matches a reply to this call: the id of a forwarded request, or of a request for a read index */
     uint64_t index, term; /* of the log entry that the call waits for */
     uint64_t started_us;
-    uint64_t wait_until_ms;    /* end of the wait for a leader; 0: the call has not waited yet */
-    struct prefetch *prefetch; /* owned; the running prefetch of the call's rows */
-    uint8_t fetches;           /* prefetches so far (checked_ensure_rows) */
-    bool is_checked;           /* a prefetch of its rows has ended */
-    bool is_admitted;          /* counts towards submit_max_commands */
-    bool is_remote;            /* from another node */
-    bool is_part;              /* one member's part of a call to all members: concerns only the local replica */
-    bool is_probed;            /* MEMBER: the new node was checked */
-    node_id avoided;           /* READ: the last node that failed to answer; 0: none */
-    uint64_t asked_ms;         /* READ: when it was sent to another node; CHECK: when it reached this replica */
+    uint64_t leader_wait_until_ms; /* end of the wait for a leader; 0: the call has not waited yet */
+    struct prefetch *prefetch;     /* owned; the running prefetch of the call's rows */
+    uint8_t prefetch_rounds;       /* prefetches so far (checked_ensure_rows) */
+    bool is_checked;               /* a prefetch of its rows has ended */
+    bool is_admitted;              /* counts towards submit_max_commands */
+    bool is_remote;                /* from another node */
+    bool is_part;                  /* one member's part of a call to all members: concerns only the local replica */
+    bool is_probed;                /* MEMBER: the new node was checked */
+    node_id node_to_avoid;         /* READ: the last node that failed to answer; 0: none */
+    uint64_t asked_ms;             /* READ: when it was sent to another node; CHECK: when it reached this replica */
 };
 
 /* A request to the node. The caller sets the fields before `err`; all others must be 0. In each union, use only the

@@ -29,7 +29,7 @@
 
 /* Time limit for the work of this file in one turn, because the loop blocks while it reads entries that are not in
  * memory. At the limit, the loop sends the entries that it has read, and leaves other updates to the next turn. */
-enum { READY_US = 100000 };
+enum { WORK_MAX_US = 100000 };
 
 /* ---- 1: the log ------------------------------------------------------------------------------ */
 
@@ -164,14 +164,14 @@ static void add_writes(struct group *group, const struct raft_update *update)
 /* ---- 2: packets ------------------------------------------------------------------------------ */
 
 /* Fills `entries` for an APPEND with the log entries [from, to] from the disk. Returns their number, and adds their
- * size to *bytes. Stops at bytes_max, after READY_US, or at an entry that is missing or has another term than the
+ * size to *bytes. Stops at bytes_max, after WORK_MAX_US, or at an entry that is missing or has another term than the
  * core expects. The caller releases the payloads. */
 static uint32_t fill_from_disk(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
                                struct raft_entry *entries, uint64_t *bytes)
 {
     struct node *node = group->node;
     uint32_t count = 0;
-    uint64_t end_us = node_now_us(node) + READY_US;
+    uint64_t end_us = node_now_us(node) + WORK_MAX_US;
     struct store_iter *iter = store_iter_entries(node->store, group->slot, from, to);
     while ((count == 0 || node_now_us(node) < end_us) && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
@@ -362,15 +362,15 @@ static void copy_leader_and_role(struct group *group, const struct raft_update *
     struct node *node = group->node;
     if (update->leader != group->leader) {
         group->leader = update->leader;
-        node->view_due = true;
-        group->leader_since_ms = node->now_ms;
+        node->is_publish_due = true;
+        group->leader_changed_ms = node->now_ms;
         if (update->leader != 0)
             STAT_ADD(node, leader_changes_total, 1);
     }
 
     if (update->role != group->role) {
         group->role = update->role;
-        node->view_due = true;
+        node->is_publish_due = true;
         log_debug("node", "role changed", "slot=%u role=%u term=%" PRIu64 " leader=%" PRIu64, group->slot, update->role,
                   update->term, update->leader);
     }
@@ -444,7 +444,7 @@ static void carry_out_update(struct group *group)
     /* Compare the update with the group now, because the steps below overwrite its leader, role and term. If the leader
      * has changed, also record whether that was a planned transfer, so that it is not reported as an outage. */
     bool is_leader_changed = update.leader != group->leader || update.role != group->role;
-    group_note_leader(group, update.leader, update.term);
+    group_detect_handover(group, update.leader, update.term);
 
     /* Step 1: write the log. The core only borrows the payloads of new entries, so the group has kept a reference to
      * each since it arrived. After add_writes, the log tail has its own references, and these can go. */
@@ -500,11 +500,11 @@ static void limit_tail_bytes(struct node *node)
 void ready_run(struct node *node)
 {
     /* Carrying out an update can cause the next one. So that no group keeps the loop busy, each gets at most
-     * NODE_TAKES_MAX updates in a turn, and all together get the time READY_US. A group that has more waits in `later`,
-     * and is put back for the next turn. */
+     * NODE_UPDATES_MAX updates in a turn, and all together get the time WORK_MAX_US. A group that has more waits in
+     * `later`, and is put back for the next turn. */
     struct list later;
     list_init(&later);
-    uint64_t end_us = node_now_us(node) + READY_US;
+    uint64_t end_us = node_now_us(node) + WORK_MAX_US;
     bool is_out_of_time = false;
     for (struct list *item = list_first(&node->dirty); item != NULL && !node->is_failed;
          item = list_first(&node->dirty)) {
@@ -513,7 +513,7 @@ void ready_run(struct node *node)
 
         struct group *group = CONTAINER_OF(item, struct group, dirty);
         list_remove(item);
-        for (int i = 0; i < NODE_TAKES_MAX && !is_out_of_time && raft_has_update(group->raft); i++) {
+        for (int i = 0; i < NODE_UPDATES_MAX && !is_out_of_time && raft_has_update(group->raft); i++) {
             carry_out_update(group);
             is_out_of_time = node_now_us(node) >= end_us;
         }

@@ -49,7 +49,7 @@ void stats_new(struct node *node)
     /* Until the first publication, the node must not look ready. */
     views->readiness.slots_behind = views->readiness.slots_unled = node->groups_count;
 
-    node->publish = publish_groups; /* lets other parts of the node update the views between two ticks */
+    node->publish_groups = publish_groups; /* lets other parts of the node update the views between two ticks */
 
     views->slots = alloc_array(node->groups_count, sizeof(*views->slots));
     views->handovers_ms = alloc_array(node->groups_count, sizeof(*views->handovers_ms));
@@ -184,7 +184,7 @@ static void copy_voters_and_learners(const struct group *group, const struct raf
  * restore. */
 static bool is_replaying(const struct group *group)
 {
-    if (group->is_restored)
+    if (group->awaits_expiry_after_restore)
         return true;
     if (group->applied >= group->last_at_start || replica_is_halted(group))
         return false;
@@ -192,7 +192,7 @@ static bool is_replaying(const struct group *group)
     /* Part of the old log is unapplied. That counts as replaying while the disk thread has entries to apply. The log's
      * last entries must first be confirmed by a leader, so it also counts in the first second of a new leader. A
      * replica that is still stuck then probably needs an install, which can take long and does not count. */
-    bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
+    bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_changed_ms < NODE_SECOND_MS;
     return group->applied < group->applying || has_new_leader;
 }
 
@@ -204,7 +204,7 @@ static void update_view(struct group *group, struct node_slot *view)
 
     /* A slot briefly has no leader during a handover, and that must not look like an outage. If `status` shows that a
      * handover has just begun, record its time in group->handover_ms, which is published with the view. */
-    group_note_leader(group, status.leader, status.term);
+    group_detect_handover(group, status.leader, status.term);
 
     view->slot = group->slot;
     view->holds = atomic_load(&group->holds);
@@ -282,9 +282,9 @@ static void publish_groups(struct node *node)
 {
     struct views *views = node->driver->views;
     mutex_lock(&node->view_lock);
-    for (struct list *item = list_first(&node->touched); item != NULL; item = list_first(&node->touched)) {
+    for (struct list *item = list_first(&node->stats_stale); item != NULL; item = list_first(&node->stats_stale)) {
         list_remove(item);
-        struct group *group = CONTAINER_OF(item, struct group, touched);
+        struct group *group = CONTAINER_OF(item, struct group, stats_stale);
         update_view(group, &views->slots[group->slot]);
         views->handovers_ms[group->slot] = group->handover_ms;
     }

@@ -13,8 +13,8 @@
 
 struct tune {
     struct mutex lock;
-    struct node_options wanted; /* under lock; only the options marked RELOAD in config/options.h are used */
-    atomic_bool is_wanted;      /* `wanted` has values that the loop has not applied yet */
+    struct node_options pending; /* under lock; only the options marked RELOAD in config/options.h are used */
+    atomic_bool has_pending;     /* `pending` has values that the loop has not applied yet */
 };
 
 void tune_new(struct node *node)
@@ -35,26 +35,26 @@ enum err node_tune(struct node *node, const struct node_options *options, struct
         return why_set(why, ERR_BAD_CONFIG, "the bounds of the queue must not be 0");
 
     mutex_lock(&node->driver->tune->lock);
-    node->driver->tune->wanted = *options;
+    node->driver->tune->pending = *options;
     mutex_unlock(&node->driver->tune->lock);
-    atomic_store(&node->driver->tune->is_wanted, true);
+    atomic_store(&node->driver->tune->has_pending, true);
     node->world.wake(node->world.arg); /* the event loop may be asleep */
     return OK;
 }
 
 void tune_apply(struct node *node)
 {
-    if (!atomic_load_explicit(&node->driver->tune->is_wanted, memory_order_relaxed))
+    if (!atomic_load_explicit(&node->driver->tune->has_pending, memory_order_relaxed))
         return;
 
     /* Clear the flag before copying, so that a concurrent change is not lost */
-    atomic_store(&node->driver->tune->is_wanted, false);
+    atomic_store(&node->driver->tune->has_pending, false);
 
     /* CONFIG_TABLE lists all options. Here it expands to one assignment from `from` to `to` for each option that may
      * change while the node runs. */
     struct node_options before = node->options;
     mutex_lock(&node->driver->tune->lock);
-    struct node_options *to = &node->options, *from = &node->driver->tune->wanted;
+    struct node_options *to = &node->options, *from = &node->driver->tune->pending;
     CONFIG_TABLE(/* NODE */ CONFIG_TUNE, /* HTTP */ CONFIG_SKIP, /* MAIN */ CONFIG_SKIP)
     mutex_unlock(&node->driver->tune->lock);
 

@@ -34,7 +34,7 @@ static void tick_groups(struct node *node, unsigned ticks)
 
 static void run_work_of_each_second(struct node *node)
 {
-    node->driver->second_ms = node->now_ms;
+    node->driver->last_each_second_ms = node->now_ms;
     peers_each_second(node);
     disk_want_upkeep(node); /* has the disk thread measure the free space */
     upkeep_each_second(node);
@@ -49,7 +49,7 @@ static void run_work_of_each_second(struct node *node)
 /* Tells the Raft cores for how many ticks the machine was suspended since the last call, because the replicas grow
  * out of date meanwhile. The monotonic clock (node->now_ms) stands still during a suspension, and boot_ms does not.
  * So the difference between the two clocks grows by the length of each suspension. */
-static void count_suspension(struct node *node, uint64_t boot_ms)
+static void report_suspension(struct node *node, uint64_t boot_ms)
 {
     int64_t total_suspended_ms = (int64_t)(boot_ms - node->now_ms);
     int64_t unreported_ms = total_suspended_ms - node->suspended_ms;
@@ -69,15 +69,15 @@ void node_update_clock(struct node *node)
      * suspension. */
     uint64_t boot_ms = node->world.boot_ms(node->world.arg);
     node->now_ms = node_now_us(node) / 1000;
-    count_suspension(node, boot_ms);
+    report_suspension(node, boot_ms);
 
     /* If the process was paused, many ticks are due. Running them all would make the election timers expire although
      * the leaders may be well. So leave only NODE_TICKS_MAX of them due, and mark the others as done. */
-    uint64_t due_ticks = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
+    uint64_t due_ticks = (node->now_ms - node->driver->last_tick_ms) / node->options.tick_ms;
     if (due_ticks <= NODE_TICKS_MAX)
         return;
     uint64_t skipped_ticks = due_ticks - NODE_TICKS_MAX;
-    node->driver->ticked_ms += skipped_ticks * node->options.tick_ms;
+    node->driver->last_tick_ms += skipped_ticks * node->options.tick_ms;
 
     /* The pause was not the disk's fault, so do not count it towards the duration of the running disk job. */
     disk_discount_pause(node, skipped_ticks * node->options.tick_ms);
@@ -91,11 +91,11 @@ void node_update_clock(struct node *node)
 /* Runs the ticks that are due, and the work that is done at each tick or once a second. */
 static void run_due_ticks(struct node *node)
 {
-    uint64_t due_ticks = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
+    uint64_t due_ticks = (node->now_ms - node->driver->last_tick_ms) / node->options.tick_ms;
     if (due_ticks == 0)
         return;
 
-    node->driver->ticked_ms += due_ticks * node->options.tick_ms;
+    node->driver->last_tick_ms += due_ticks * node->options.tick_ms;
     tick_groups(node, (unsigned)due_ticks);
 
     disk_watch(node);
@@ -105,7 +105,7 @@ static void run_due_ticks(struct node *node)
     members_tick(node);
     purge_tick(node);
 
-    if (node->now_ms - node->driver->second_ms >= NODE_SECOND_MS)
+    if (node->now_ms - node->driver->last_each_second_ms >= NODE_SECOND_MS)
         run_work_of_each_second(node);
 }
 
@@ -167,7 +167,7 @@ void node_turn(struct node *node)
 
     start_new_work(node);
 
-    uint64_t ticked_before_ms = node->driver->ticked_ms;
+    uint64_t ticked_before_ms = node->driver->last_tick_ms;
     run_due_ticks(node);
     if (node->is_failed) /* a tick stops the node if it finds that the disk hangs */
         return;
@@ -186,9 +186,9 @@ void node_turn(struct node *node)
         return;
 
     /* Other threads get a new copy of the state at each tick, and at once after a change of leader or readiness. */
-    bool has_ticked = node->driver->ticked_ms != ticked_before_ms;
-    if (has_ticked || node->view_due) {
-        node->view_due = false;
+    bool has_ticked = node->driver->last_tick_ms != ticked_before_ms;
+    if (has_ticked || node->is_publish_due) {
+        node->is_publish_due = false;
         stats_publish(node);
     }
 
@@ -213,7 +213,7 @@ uint64_t node_next_deadline_ms(const struct node *node)
 
     /* Otherwise wait for the earliest of: the next tick, the time to send a commit index to followers, and the timeout
      * of a call. */
-    uint64_t next_ms = node->driver->ticked_ms + node->options.tick_ms;
+    uint64_t next_ms = node->driver->last_tick_ms + node->options.tick_ms;
     uint64_t commits_ms = ready_next_report_ms(node);
     next_ms = MIN(commits_ms, next_ms);
     uint64_t call_ms = calls_next_deadline_ms(node);

@@ -191,7 +191,7 @@ static bool has_admin_result(enum node_call_kind kind)
            kind == NODE_CALL_SLOT || kind == NODE_CALL_CHECK;
 }
 
-void admin_encode_result(struct buf *buf, const struct node_call *call)
+void node_call_encode_result(struct buf *buf, const struct node_call *call)
 {
     if (call->answer == NULL) /* answer, result and admin share a union, so this tests all three */
         return;
@@ -203,7 +203,7 @@ void admin_encode_result(struct buf *buf, const struct node_call *call)
         buf_append_bytes(buf, blob_bytes(call->answer));
 }
 
-bool admin_decode_result(struct bytes bytes, struct node_call *call)
+bool node_call_decode_result(struct bytes bytes, struct node_call *call)
 {
     if (call->kind == NODE_CALL_COMMAND) {
         call->result = msg_decode_result(bytes);

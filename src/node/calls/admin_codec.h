@@ -11,8 +11,8 @@ void admin_encode_request(struct buf *buf, const struct node_call *call);
 /* Sets kind, command and the parameters of call. Returns false if the bytes are malformed. */
 bool admin_decode_request(struct bytes bytes, struct node_call *call);
 /* Appends the result of a finished call of any kind, including COMMAND. Appends nothing if the call has no result. */
-void admin_encode_result(struct buf *buf, const struct node_call *call);
+void node_call_encode_result(struct buf *buf, const struct node_call *call);
 /* Sets the result of call, whose kind says how to decode the bytes. Returns false if they are malformed. */
-bool admin_decode_result(struct bytes bytes, struct node_call *call);
+bool node_call_decode_result(struct bytes bytes, struct node_call *call);
 
 #endif

@@ -20,10 +20,10 @@ static uint64_t admission_window(const struct node *node)
 
 bool admission_is_full(const struct node *node)
 {
-    return atomic_load_explicit(&node->calls->under_way, memory_order_relaxed) >= admission_window(node);
+    return atomic_load_explicit(&node->calls->commands_in_progress, memory_order_relaxed) >= admission_window(node);
 }
 
-bool admission_take(struct node *node, struct node_call *call)
+bool admission_try_admit(struct node *node, struct node_call *call)
 {
     /* Only commands are limited. is_admitted tells admission_release that the call was counted. */
     call->priv.is_admitted = call->kind == NODE_CALL_COMMAND;
@@ -32,7 +32,7 @@ bool admission_take(struct node *node, struct node_call *call)
 
     /* Count first, and undo that at the limit. So threads that come at the same time cannot exceed the limit
      * together. */
-    if (atomic_fetch_add(&node->calls->under_way, 1) < admission_window(node))
+    if (atomic_fetch_add(&node->calls->commands_in_progress, 1) < admission_window(node))
         return true;
     admission_release(node, call);
     return false;
@@ -41,7 +41,7 @@ bool admission_take(struct node *node, struct node_call *call)
 void admission_release(struct node *node, struct node_call *call)
 {
     if (call->priv.is_admitted) {
-        atomic_fetch_sub(&node->calls->under_way, 1);
+        atomic_fetch_sub(&node->calls->commands_in_progress, 1);
         call->priv.is_admitted = false;
     }
 }
@@ -51,23 +51,23 @@ void admission_note_latency(struct node *node, const struct node_call *call)
     if (!call->priv.is_admitted)
         return;
     uint64_t now_us = node->now_ms * 1000; /* the time of this turn is precise enough */
-    node->calls->answered++;
+    node->calls->commands_ended++;
     if (now_us > call->priv.started_us + NODE_ADMIT_TARGET_MS * 1000)
-        node->calls->late++;
+        node->calls->commands_late++;
 }
 
 void admission_tick(struct node *node)
 {
     struct calls *calls = node->calls;
-    if (calls->answered == 0)
+    if (calls->commands_ended == 0)
         return;
 
     uint64_t window_max = node->options.submit_max_commands;
     uint64_t window_min = MIN(window_max, NODE_ADMIT_MIN);
     uint64_t window = atomic_load_explicit(&calls->window, memory_order_relaxed);
 
-    bool are_many_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
-    bool are_most_late = calls->late * 2 > calls->answered;
+    bool are_many_late = calls->commands_late * NODE_ADMIT_LATE_ONE_OF > calls->commands_ended;
+    bool are_most_late = calls->commands_late * 2 > calls->commands_ended;
     if (!are_many_late)
         window += window / 8 + 1; /* at least by 1 */
     else if (are_most_late)
@@ -79,5 +79,5 @@ void admission_tick(struct node *node)
     window = MAX(window, window_min);
     atomic_store_explicit(&calls->window, window, memory_order_relaxed);
 
-    calls->answered = calls->late = 0;
+    calls->commands_ended = calls->commands_late = 0;
 }

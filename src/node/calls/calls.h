@@ -65,7 +65,7 @@ enum err route_propose_own(struct group *group, const struct command *command, s
 /* Restarts the calls that wait for a leader, and those of route_postpone_or_fail. */
 void route_retry_all(struct node *node);
 /* Returns the best next leader: the most up-to-date voter that is up and may lead. Returns 0 if there is none. */
-node_id route_successor(const struct group *group);
+node_id route_choose_successor(const struct group *group);
 void route_drain(struct node *node); /* before this node stops: transfers its leaderships to other nodes */
 /* Lets the waiting and forwarded calls of the slot follow its new leader. */
 void route_leader_changed(struct group *group);
@@ -139,7 +139,8 @@ void read_index_arrived(struct group *group, const struct raft_read_done *done);
 /* Stores for each replica until when it counts as current, so that any thread can test this with node_is_current. */
 void read_publish_current(struct node *node);
 void read_on_applied(struct group *group); /* ends the reads that waited for group->applied to advance */
-void read_leave(struct group *group);      /* redirects all waiting reads, because the replica is no longer readable */
+/* Forwards or refuses all waiting reads, because the replica is no longer readable. */
+void read_redirect_all(struct group *group);
 
 /* The ids of the client's request, for ORIGIN_ARGS in log lines. Never NULL. */
 static inline const char *node_origin_id(const struct node_call *call)

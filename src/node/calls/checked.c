@@ -66,14 +66,14 @@ bool checked_allows(struct group *group, struct node_call *call)
 
     /* Add the slot to the node's list of slots with waiting commands. An empty link means that it is not listed yet. */
     if (list_is_empty(&calls->checking_link))
-        list_append(&group->node->calls->checking, &calls->checking_link);
+        list_append(&group->node->calls->groups_checking, &calls->checking_link);
     return false;
 }
 
 /* Makes the call wait for call->priv.prefetch, in no order with other calls. checked_turn starts it again. */
 static void wait_for_rows(struct group *group, struct node_call *call)
 {
-    call->priv.fetches++;
+    call->priv.prefetch_rounds++;
     call->priv.stage = WAITER_UNCHECKED;
     list_append(&group->node->calls->fetching, &call->priv.link);
 }
@@ -83,7 +83,7 @@ bool checked_ensure_rows(struct group *group, struct node_call *call, reads_func
     /* After each prefetch the call starts again and comes back here. By then some rows may have left the cache, which
      * takes another prefetch. That would never end if the rows do not all fit into the cache, or if one is damaged. So
      * stop after a few rounds, and let the loop read the rows even if it blocks. */
-    if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
+    if (call->priv.prefetch_rounds >= NODE_PREFETCH_ROUNDS)
         return true;
 
     call->priv.prefetch = reads_fetch(group, read, arg);
@@ -100,7 +100,7 @@ struct blob *checked_payload(struct group *group, struct node_call *call)
      * starts a prefetch, and the call comes back here later. After too many such rounds, msg_withhold reads the rows
      * directly, even though that blocks the loop. */
     struct blob *stripped = NULL;
-    if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
+    if (call->priv.prefetch_rounds >= NODE_PREFETCH_ROUNDS)
         stripped = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));
     else
         call->priv.prefetch = reads_withhold(group, call->command, &stripped);
@@ -154,7 +154,7 @@ static void resume_commands(struct group_calls *calls)
 
 void checked_turn(struct node *node)
 {
-    LIST_EACH (item, &node->calls->checking)
+    LIST_EACH (item, &node->calls->groups_checking)
         resume_commands(CONTAINER_OF(item, struct group_calls, checking_link));
 
     /* The calls of wait_for_rows ignore the result of their prefetch. They meet an error again when they read the

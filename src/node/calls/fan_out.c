@@ -21,7 +21,7 @@ struct fan {
     struct group *group;
     fan_out_done *on_all;
     struct node_admin *admin; /* owned until on_all: the answers so far */
-    uint32_t unfinished;      /* unfinished parts, plus 1 while parts are being started */
+    uint32_t references;      /* unfinished parts, plus 1 while parts are being started */
     uint32_t free_items;      /* items of admin that are still free for nodes that are not members of the slot */
 };
 
@@ -34,10 +34,10 @@ struct fan_part {
 
 /* Drops one reference to the fan. Each unfinished part has one, and so has fan_out while it starts the parts. After the
  * last, ends the original call (or lets on_all do so), and frees the fan. */
-static void finish_fan_if_last(struct fan *fan)
+static void fan_unref(struct fan *fan)
 {
-    assert(fan->unfinished > 0);
-    if (--fan->unfinished > 0)
+    assert(fan->references > 0);
+    if (--fan->references > 0)
         return;
 
     if (fan->on_all != NULL) {
@@ -109,7 +109,7 @@ static void part_done(struct node_call *call, void *arg)
         add_former_item(fan, item);
 
     free(call->admin);
-    finish_fan_if_last(fan);
+    fan_unref(fan);
     free(part);
 }
 
@@ -122,7 +122,7 @@ static bool may_be_up(const struct group *group, node_id id)
         return false;
     if (group->role == RAFT_LEADER)
         return node_peer_is_up(group->node, id);
-    return !peer->lost;
+    return !peer->is_link_broken;
 }
 
 /* Starts the part of the call for the node `to`, which may be this node. is_member is false for a former replica. */
@@ -130,7 +130,7 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
 {
     struct node *node = group->node;
     struct fan_part *part = alloc_zero(sizeof(*part));
-    fan->unfinished++;
+    fan->references++;
     part->fan = fan;
     part->to = to;
     part->is_member = is_member;
@@ -179,7 +179,7 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
     fan->group = group;
     fan->on_all = on_all;
     fan->admin = alloc_zero(sizeof(*fan->admin));
-    fan->unfinished = 1;            /* so that parts that end at once cannot free the fan before all have started */
+    fan->references = 1;            /* so that parts that end at once cannot free the fan before all have started */
     waiter_pend(group->node, call); /* the original call waits for its parts */
 
     node_id members[GROUP_NODES_MAX];
@@ -198,5 +198,5 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
             start_part(group, fan, id, /* is_member */ false);
     }
 
-    finish_fan_if_last(fan); /* all parts have started */
+    fan_unref(fan); /* all parts have started */
 }

@@ -142,7 +142,7 @@ static void finish_with_response(struct node *node, struct node_call *call, cons
     call->applied_index = response->applied_index;
     if (err == OK && call->kind == NODE_CALL_TRANSFER)
         call->transfer.to = response->leader; /* the new leader */
-    if (err == OK && !admin_decode_result(response->result, call))
+    if (err == OK && !node_call_decode_result(response->result, call))
         err = ERR_OUTCOME_UNKNOWN; /* carried out, but the result cannot be decoded */
 
     /* The text of the error in the response has no terminating NUL. */
@@ -215,7 +215,7 @@ struct remote_call {
 static void send_response_for(struct node *node, node_id to, uint64_t id, const struct node_call *call)
 {
     struct buf encoded = BUF_INIT;
-    admin_encode_result(&encoded, call);
+    node_call_encode_result(&encoded, call);
     struct call_response response = {.id = id,
                                      .err = call->err,
                                      .leader = call->leader,
@@ -235,16 +235,16 @@ static void send_response_for(struct node *node, node_id to, uint64_t id, const 
 static void log_remote_call(const struct remote_call *remote)
 {
     const struct node_call *call = &remote->call;
-    bool is_admin = call->kind == NODE_CALL_TRANSFER || call->kind == NODE_CALL_FULL_SYNC ||
-                    call->kind == NODE_CALL_COMPACT || call->kind == NODE_CALL_COLLECT ||
-                    call->kind == NODE_CALL_MEMBER;
+    bool is_admin_change = call->kind == NODE_CALL_TRANSFER || call->kind == NODE_CALL_FULL_SYNC ||
+                           call->kind == NODE_CALL_COMPACT || call->kind == NODE_CALL_COLLECT ||
+                           call->kind == NODE_CALL_MEMBER;
     bool is_fault = err_kind(call->err) == ERR_KIND_BROKEN;
 
     if (is_fault) {
         log_every(FAULT_LOG_MS, LOG_LEVEL_ERROR, "node", "a call from another node failed",
                   "slot=%u peer=%" PRIu64 " code=%s why=%s " ORIGIN_FIELDS, call->slot, remote->from,
                   err_slug(call->err), LOG_QUOTED(call->why.text), ORIGIN_ARGS(remote->request_id, remote->trace_id));
-    } else if (is_admin) {
+    } else if (is_admin_change) {
         log_info("node", "an admin request from another node", "slot=%u peer=%" PRIu64 " result=%s " ORIGIN_FIELDS,
                  call->slot, remote->from, err_slug(call->err), ORIGIN_ARGS(remote->request_id, remote->trace_id));
     } else {

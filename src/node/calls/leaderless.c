@@ -35,7 +35,7 @@ static bool is_between_leaders(const struct group *group)
         return true;
 
     /* Wait only if the leader was lost recently. The time is 0 if this node has never seen a leader. */
-    return group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS;
+    return group->leader_changed_ms != 0 && node->now_ms - group->leader_changed_ms <= NODE_LEADERLESS_MS;
 }
 
 /* Adds the call to the group's calls that wait for a leader. Returns false if the call may not wait, for example
@@ -47,11 +47,11 @@ static bool try_to_wait(struct group *group, struct node_call *call)
     struct node *node = group->node;
 
     /* A call may wait several times. Only the first time sets the limit. */
-    if (call->priv.wait_until_ms == 0)
-        call->priv.wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
+    if (call->priv.leader_wait_until_ms == 0)
+        call->priv.leader_wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
     if (call->priv.is_remote) /* a forwarded call waits on the node that it came from */
         return false;
-    if (node->is_ending || call->priv.wait_until_ms <= node->now_ms)
+    if (node->is_ending || call->priv.leader_wait_until_ms <= node->now_ms)
         return false;
     if (node->calls->leaderless_count >= NODE_LEADERLESS_MAX)
         return false;
@@ -62,7 +62,7 @@ static bool try_to_wait(struct group *group, struct node_call *call)
     return true;
 }
 
-bool leaderless_wait(struct group *group, struct node_call *call)
+bool leaderless_wait_if_leader_expected(struct group *group, struct node_call *call)
 {
     return is_between_leaders(group) && try_to_wait(group, call);
 }

@@ -61,20 +61,20 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     node_id leader = group_node_to_ask(group);
-    if (leader != 0 && leader != call->priv.avoided && send_read(group, call, leader))
+    if (leader != 0 && leader != call->priv.node_to_avoid && send_read(group, call, leader))
         return true;
 
     /* group->place lists the nodes to which the slot is assigned. */
     const struct members_place *place = &group->place;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
-        if (id == node->options.id || id == leader || id == call->priv.avoided)
+        if (id == node->options.id || id == leader || id == call->priv.node_to_avoid)
             continue;
 
         /* Skip a peer only if the link to it has broken. Silence does not show that it is down, because followers
          * seldom send packets to each other. */
         const struct peer *peer = node_find_peer(node, id);
-        if (peer != NULL && !peer->lost && send_read(group, call, id))
+        if (peer != NULL && !peer->is_link_broken && send_read(group, call, id))
             return true;
     }
     return false;
@@ -102,7 +102,7 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
     refuse(group, call, err, text);
 }
 
-void query_elsewhere(struct group *group, struct node_call *call)
+void query_forward_or_refuse(struct group *group, struct node_call *call)
 {
     node_id leader = group_node_to_ask(group);
     list_remove(&call->priv.link);
@@ -119,7 +119,7 @@ void query_elsewhere(struct group *group, struct node_call *call)
     }
 
     /* During an election, wait for its winner. Only a node with a replica sees the slot's elections. */
-    if (leader == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
+    if (leader == 0 && atomic_load(&group->holds) && leaderless_wait_if_leader_expected(group, call))
         return;
     if (!send_to_some_member(group, call))
         refuse_unready(group, call, ERR_UNREADY, "; no other member can be reached");
@@ -137,7 +137,7 @@ static void stop_waiting_and_avoid_node(struct node *node, struct node_call *cal
 {
     forward_stop_waiting(node, call);
     list_remove(&call->priv.link);
-    call->priv.avoided = call->priv.forwarded_to;
+    call->priv.node_to_avoid = call->priv.forwarded_to;
     call->priv.stage = WAITER_NEW;
 }
 
@@ -150,7 +150,7 @@ void query_ask_another(struct group *group, struct node_call *call, const char *
         return;
 
     /* No other member can be asked, so wait for the next leader. That may be last_asked, so stop avoiding it. */
-    call->priv.avoided = 0;
+    call->priv.node_to_avoid = 0;
     if (leaderless_wait_to_retry(group, call))
         return;
 
@@ -255,7 +255,7 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     /* The slot has no leader, so other members would fail too. Wait for the next one. */
     if (err == ERR_NO_LEADER) {
         stop_waiting_and_avoid_node(node, call);
-        call->priv.avoided = 0; /* allow asking the same node again: it may win the election */
+        call->priv.node_to_avoid = 0; /* allow asking the same node again: it may win the election */
         if (leaderless_wait_to_retry(group, call))
             return;
     }
@@ -409,7 +409,7 @@ static bool try_short_query(struct node *node, struct msg_query query, struct ar
     if (query.kind != MSG_QUERY_PAGE || query.page.limit > SHORT_PAGE_MESSAGES)
         return false;
 
-    /* The size of a page is unknown until it is read. So lower its byte limit (0 means none) to SHORT_PAGE_BYTES. If
+    /* The size of a page is unknown until it is read. So lower its byte limit (0: the maximum) to SHORT_PAGE_BYTES. If
      * more messages follow although the page has fewer than requested, that limit may have cut it short: give up. */
     if (query.page.max_bytes == 0 || query.page.max_bytes > SHORT_PAGE_BYTES)
         query.page.max_bytes = SHORT_PAGE_BYTES;

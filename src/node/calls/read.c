@@ -51,10 +51,10 @@ bool node_is_current(struct node *node, uint32_t slot)
 }
 
 /* Ends the read successfully, or sends it to another member if the replica has become unreadable while it waited. */
-static void read_end(struct group *group, struct node_call *call)
+static void finish_or_forward(struct group *group, struct node_call *call)
 {
     if (!replica_may(group, REPLICA_READ))
-        query_elsewhere(group, call);
+        query_forward_or_refuse(group, call);
     else
         waiter_finish(group->node, call, OK, NULL);
 }
@@ -63,7 +63,7 @@ static void read_end(struct group *group, struct node_call *call)
  * messages that have expired since the backup must also have been deleted. */
 static bool is_satisfied(const struct group *group, const struct node_call *call)
 {
-    return call->priv.index <= group->applied && !group->is_restored;
+    return call->priv.index <= group->applied && !group->awaits_expiry_after_restore;
 }
 
 /* Makes the read wait until call->priv.index is applied. Ends it at once if that index is applied already. */
@@ -71,9 +71,9 @@ static void wait_until_call_index_applied(struct group *group, struct node_call 
 {
     assert(call->kind == NODE_CALL_READ);
 
-    /* Do not wait on an unreadable replica either: read_end then sends the read to another member. */
+    /* Do not wait on an unreadable replica either: finish_or_forward then sends the read to another member. */
     if (!replica_may(group, REPLICA_READ) || is_satisfied(group, call)) {
-        read_end(group, call);
+        finish_or_forward(group, call);
         return;
     }
 
@@ -97,8 +97,8 @@ static void wait_for_read_index(struct group *group, struct node_call *call)
     list_append(&group->calls->reads_new, &call->priv.link);
 
     /* Put the slot on the list that read_request_indexes visits, unless it is there already. */
-    if (list_is_empty(&group->calls->asking_link))
-        list_append(&group->node->calls->asking, &group->calls->asking_link);
+    if (list_is_empty(&group->calls->new_reads_link))
+        list_append(&group->node->calls->groups_with_new_reads, &group->calls->new_reads_link);
 }
 
 /* Carries out a read with the consistency NODE_LOCAL, which asks no other node as long as the replica is current. */
@@ -108,10 +108,10 @@ static void read_local(struct group *group, struct node_call *call)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* The replica cannot be read if it has lost entries, is being replaced, or has wrong rows. query_elsewhere always
-     * refuses a local read. */
+    /* The replica cannot be read if it has lost entries, is being replaced, or has wrong rows. query_forward_or_refuse
+     * always refuses a local read. */
     if (status.amnesia || status.installing || status.quarantined) {
-        query_elsewhere(group, call);
+        query_forward_or_refuse(group, call);
         return;
     }
 
@@ -154,19 +154,19 @@ void read_start(struct group *group, struct node_call *call)
     struct node *node = group->node;
 
     /* Count each read once, although a read that had to wait for a leader comes here again. */
-    bool has_waited = call->priv.wait_until_ms != 0;
+    bool has_waited = call->priv.leader_wait_until_ms != 0;
     if (!has_waited)
         STAT_ADD(node, reads_total, 1);
 
     if (replica_is_absent(group)) {
-        query_elsewhere(group, call);
+        query_forward_or_refuse(group, call);
     } else if (group->state == REPLICA_HALTED) {
-        /* A damaged row has stopped the slot, and no other node could answer instead. */
+        /* The replica has stopped applying its log, because an entry needs a damaged row. */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
     } else if (!replica_may(group, REPLICA_READ) || should_avoid_damaged_file(group, call)) {
-        query_elsewhere(group, call);
+        query_forward_or_refuse(group, call);
     } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
         /* The client accepts what a recently confirmed leader has applied, so no read index is needed. */
         report_staleness(group, call);
@@ -185,10 +185,10 @@ static void read_index_refused(struct group *group, struct node_call *call, enum
 {
     if (err == ERR_NO_LEADER || err == ERR_NOT_LEADER) {
         list_remove(&call->priv.link);
-        if (!leaderless_wait(group, call))
+        if (!leaderless_wait_if_leader_expected(group, call))
             waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
     } else if (err == ERR_UNREADY) { /* the replica here is not readable */
-        query_elsewhere(group, call);
+        query_forward_or_refuse(group, call);
     } else {
         waiter_finish(group->node, call, err, NULL);
     }
@@ -198,7 +198,7 @@ static void read_index_refused(struct group *group, struct node_call *call, enum
 static void request_read_index(struct group *group)
 {
     struct node *node = group->node;
-    uint64_t tag = ++node->calls->read_tag;
+    uint64_t tag = ++node->calls->last_read_tag;
     enum err err = raft_read(group->raft, tag);
 
     while (!list_is_empty(&group->calls->reads_new)) {
@@ -221,9 +221,10 @@ static void request_read_index(struct group *group)
 
 void read_request_indexes(struct node *node)
 {
-    for (struct list *item = list_first(&node->calls->asking); item != NULL; item = list_first(&node->calls->asking)) {
+    for (struct list *item = list_first(&node->calls->groups_with_new_reads); item != NULL;
+         item = list_first(&node->calls->groups_with_new_reads)) {
         list_remove(item);
-        request_read_index(CONTAINER_OF(item, struct group_calls, asking_link)->group);
+        request_read_index(CONTAINER_OF(item, struct group_calls, new_reads_link)->group);
     }
 }
 
@@ -255,20 +256,20 @@ void read_index_arrived(struct group *group, const struct raft_read_done *done)
 
 void read_on_applied(struct group *group)
 {
-    /* The list is sorted by log index, and read_end removes the call from it. */
+    /* The list is sorted by log index, and finish_or_forward removes the call from it. */
     struct list *waiting = &group->calls->reads_waiting;
     while (!list_is_empty(waiting)) {
         struct node_call *call = CALL_OF(list_first(waiting));
         if (!is_satisfied(group, call))
             return;
-        read_end(group, call);
+        finish_or_forward(group, call);
     }
 }
 
-void read_leave(struct group *group)
+void read_redirect_all(struct group *group)
 {
     struct list *reads[] = {&group->calls->reads_new, &group->calls->reads_asked, &group->calls->reads_waiting};
     for (size_t i = 0; i < ARRAY_LEN(reads); i++)
         while (!list_is_empty(reads[i]))
-            query_elsewhere(group, CALL_OF(list_first(reads[i]))); /* removes the call from the list */
+            query_forward_or_refuse(group, CALL_OF(list_first(reads[i]))); /* removes the call from the list */
 }

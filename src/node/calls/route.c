@@ -78,7 +78,7 @@ static void pass_to_leader(struct group *group, struct node_call *call)
     }
 
     /* Only a node with a replica sees the slot's elections, so only such a node lets the call wait. */
-    if (!atomic_load(&group->holds) || !leaderless_wait(group, call))
+    if (!atomic_load(&group->holds) || !leaderless_wait_if_leader_expected(group, call))
         waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
 }
 
@@ -182,7 +182,7 @@ static void propose_call(struct group *group, struct node_call *call)
          * cases the call waits for the next leader. If it cannot wait, it ends with the core's error. */
         if (err == ERR_NOT_LEADER && leaderless_wait_to_retry(group, call))
             return;
-        if (err == ERR_TRANSFERRING && leaderless_wait(group, call))
+        if (err == ERR_TRANSFERRING && leaderless_wait_if_leader_expected(group, call))
             return;
         waiter_finish(node, call, err, NULL);
         return;
@@ -213,7 +213,7 @@ static bool is_further(const struct raft_progress_status *peer, const struct raf
     return peer_applied != other_applied ? peer_applied > other_applied : peer->match > other->match;
 }
 
-node_id route_successor(const struct group *group)
+node_id route_choose_successor(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -238,7 +238,7 @@ void route_transfer(struct group *group, struct node_call *call)
     /* transfer.to 0 leaves the choice of the new leader to this node. */
     bool has_named_target = call->transfer.to != 0;
     if (!has_named_target)
-        call->transfer.to = route_successor(group);
+        call->transfer.to = route_choose_successor(group);
     if (call->transfer.to == node->options.id) {
         waiter_finish(node, call, OK, NULL);
         return;
@@ -307,7 +307,7 @@ void route_drain(struct node *node)
         struct group *group = &node->groups[i];
         if (group->role != RAFT_LEADER || group_is_alone(group))
             continue;
-        node_id to = route_successor(group);
+        node_id to = route_choose_successor(group);
         /* If the transfer is refused, an election follows when this node stops. */
         if (to != 0 && raft_transfer(group->raft, to) == OK)
             group_mark_dirty(group);

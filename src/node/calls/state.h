@@ -21,9 +21,9 @@ struct calls {
     struct queue_batch taken;
 
     /* admission.c */
-    /* window is the adaptive limit for under_way. Thread: any; only the loop sets window */
-    atomic_uint_fast64_t under_way, window;
-    uint64_t answered, late; /* since the last tick; late: those that ended late */
+    /* window is the adaptive limit for commands_in_progress. Thread: any; only the loop sets window */
+    atomic_uint_fast64_t commands_in_progress, window;
+    uint64_t commands_ended, commands_late; /* since the last tick; the late ones count in both */
 
     /* waiter.c: every open call is in deadlines, and in exactly one list */
     struct heap deadlines;
@@ -32,8 +32,8 @@ struct calls {
 
     uint32_t leaderless_count; /* leaderless.c: calls that wait for a leader, in all groups */
 
-    struct list checking; /* checked.c: the struct group_calls that may have calls in `unchecked` */
-    struct list fetching; /* checked.c: calls that wait for a prefetch, and need not keep their order */
+    struct list groups_checking; /* checked.c: the struct group_calls that may have calls in `unchecked` */
+    struct list fetching;        /* checked.c: calls that wait for a prefetch, and need not keep their order */
 
     /* forward.c: calls that other nodes carry out */
     struct list forwarded;
@@ -45,28 +45,28 @@ struct calls {
     uint64_t queries_bytes; /* total size of their requests */
 
     /* read.c */
-    struct list asking; /* the struct group_calls whose reads_new is not empty */
-    uint64_t read_tag;  /* the last *tag*: a number that identifies a request to a core for a read index */
+    struct list groups_with_new_reads; /* the struct group_calls whose reads_new is not empty */
+    uint64_t last_read_tag; /* the last *tag*: a number that identifies a request to a core for a read index */
 };
 
 /* group->calls: the calls of one slot */
 struct group_calls {
     struct group *group;
-    struct list asking_link;   /* in calls.asking */
-    struct list checking_link; /* in calls.checking */
-    struct list unchecked;     /* commands that wait for a prefetch, and the later commands behind them */
-    struct list commands;      /* commands that this node has proposed, by log index */
-    struct list reads_new;     /* reads for which no read index was requested yet */
-    struct list reads_asked;   /* reads that wait for their read index, by tag (call->priv.id) */
-    struct list reads_waiting; /* reads that wait until call->priv.index is applied, by that index */
-    struct list leaderless;    /* calls that wait for the next leader */
-    struct list transfers;     /* transfers that wait until the chosen node leads */
+    struct list new_reads_link; /* in calls.groups_with_new_reads */
+    struct list checking_link;  /* in calls.groups_checking */
+    struct list unchecked;      /* commands that wait for a prefetch, and the later commands behind them */
+    struct list commands;       /* commands that this node has proposed, by log index */
+    struct list reads_new;      /* reads for which no read index was requested yet */
+    struct list reads_asked;    /* reads that wait for their read index, by tag (call->priv.id) */
+    struct list reads_waiting;  /* reads that wait until call->priv.index is applied, by that index */
+    struct list leaderless;     /* calls that wait for the next leader */
+    struct list transfers;      /* transfers that wait until the chosen node leads */
 };
 
 /* ---- admission.c ----------------------------------------------------------------------------- */
 /* Counts a COMMAND as in progress until admission_release. Returns false if the limit is reached. Any thread may
  * call this function and the next two. */
-bool admission_take(struct node *node, struct node_call *call);
+bool admission_try_admit(struct node *node, struct node_call *call);
 bool admission_is_full(const struct node *node);
 void admission_release(struct node *node, struct node_call *call);
 /* Records whether a finished call was slow. */
@@ -92,7 +92,7 @@ void checked_release_prefetch(struct node_call *call);
  * false if the call cannot wait, for example because it has waited too long: the caller must then refuse it. The first
  * one also returns false unless the leader is changing or was lost only recently. The second one is for a call that a
  * supposed leader has refused without proposing it. */
-bool leaderless_wait(struct group *group, struct node_call *call);
+bool leaderless_wait_if_leader_expected(struct group *group, struct node_call *call);
 bool leaderless_wait_to_retry(struct group *group, struct node_call *call);
 void leaderless_retry(struct group *group); /* restarts the group's waiting calls */
 
@@ -104,7 +104,7 @@ void forward_leader_changed(struct group *group);
 /* ---- query.c: reads that another node carries out -------------------------------------------- */
 /* Sends a read to another member because the replica here is not readable, or refuses the read. Removes the call
  * from the list that it is in, if any. */
-void query_elsewhere(struct group *group, struct node_call *call);
+void query_forward_or_refuse(struct group *group, struct node_call *call);
 /* Appends the body of the request for a forwarded read. */
 void query_encode_request(struct buf *buf, const struct node_call *call);
 /* Handles the response to a forwarded read: ends the call, asks another member, or waits for the next leader. */

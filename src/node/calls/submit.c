@@ -85,7 +85,7 @@ enum err node_call_start(struct node *node, struct node_call *call, struct why *
         return err;
 
     /* Count a command as in progress, unless too many are (admission.c). */
-    if (!admission_take(node, call)) {
+    if (!admission_try_admit(node, call)) {
         STAT_ADD(node, proposals_refused_total, 1);
         return refuse(call, ERR_QUEUE_FULL, "too many writes are under way at this node", why);
     }
@@ -184,7 +184,7 @@ void calls_follow_options(struct node *node, const struct node_options *before)
 static void group_calls_init(struct group_calls *calls, struct group *group)
 {
     calls->group = group;
-    list_init(&calls->asking_link);
+    list_init(&calls->new_reads_link);
     list_init(&calls->checking_link);
     list_init(&calls->unchecked);
     list_init(&calls->commands);
@@ -214,10 +214,10 @@ void calls_new(struct node *node, call_handler *const *table)
 
     heap_init(&calls->deadlines);
     list_init(&calls->pending);
-    list_init(&calls->checking);
+    list_init(&calls->groups_checking);
     list_init(&calls->fetching);
     list_init(&calls->forwarded);
-    list_init(&calls->asking);
+    list_init(&calls->groups_with_new_reads);
     calls->forwarded_by_id = map_new();
 
     /* Each forwarded call gets a request id. Put the number of times that this node has started (`boot`) into the high

@@ -131,7 +131,7 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     /* Any call other than a command or a read may have changed the node's status. Update the copy of the status that
      * other threads read, so that the client's next request sees the change. */
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
-        node->publish(node);
+        node->publish_groups(node);
     notifications_call_ended(node); /* has the node's listener called, even if no notification is queued */
 
     /* This comes last, because on_done may free the call. */

@@ -306,7 +306,7 @@ static void receiver_fail(struct group *group, const char *what, const char *det
 static void end_calls(struct group *group)
 {
     struct node *node = group->node;
-    read_leave(group);
+    read_redirect_all(group);
     struct node_call *call = waiter_first_command(group);
     while (call != NULL) {
         waiter_finish(node, call, ERR_OUTCOME_UNKNOWN,

@@ -486,7 +486,7 @@ static bool peer_is_silent(struct group *group, node_id peer)
 
     /* The connection to the peer has broken. */
     for (uint32_t i = 0; i < group->node->peers_count; i++)
-        if (group->node->peers[i].member.id == peer && group->node->peers[i].lost)
+        if (group->node->peers[i].member.id == peer && group->node->peers[i].is_link_broken)
             return true;
 
     /* The peer has sent no Raft packet for too long. */

@@ -62,7 +62,7 @@ static bool transfer_leadership(struct group *group)
         return false;
 
     checks->hand_over_ms = group->node->now_ms + NODE_RECHECK_MS;
-    node_id to = route_successor(group); /* the best next leader; 0: none */
+    node_id to = route_choose_successor(group); /* the best next leader; 0: none */
     if (to == 0 || raft_transfer(group->raft, to) != OK)
         return false;
     group_mark_dirty(group);

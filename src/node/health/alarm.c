@@ -179,14 +179,14 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
             continue;
 
         /* A kept alarm reports a past event, and so is normally not active. For three kinds, the cause can persist:
-         * replicas still differ; another cluster, which has replaced this one, still serves (meets_rival); or a
+         * replicas still differ; another cluster, which has replaced this one, still serves (is_rival_serving); or a
          * database file is still damaged. */
         if (kinds[kind].is_kept)
             alarm.active = false;
         if (kind == NODE_ALARM_DIVERGED)
             add_diverged_slots(node, &alarm);
         if (kind == NODE_ALARM_CLUSTER_REPLACED)
-            alarm.active = atomic_load(&node->meets_rival);
+            alarm.active = atomic_load(&node->is_rival_serving);
         if (kind == NODE_ALARM_CORRUPT && atomic_load(&node->has_damaged_table)) {
             alarm.active = true;
             (void)snprintf(alarm.detail, sizeof(alarm.detail), ALARM_DAMAGED_TABLE);

@@ -174,7 +174,7 @@ static void check_transfer_results(struct node *node)
 /* Whether the peer was heard from recently, and has been up without a break for UP_MS. */
 static bool is_steadily_up(const struct node *node, const struct peer *peer)
 {
-    if (peer->lost || peer->contact_ms == 0 || peer->up_ms == 0)
+    if (peer->is_link_broken || peer->contact_ms == 0 || peer->up_ms == 0)
         return false;
     return node->now_ms - peer->contact_ms < NODE_PEER_SILENT_MS && node->now_ms - peer->up_ms >= UP_MS;
 }

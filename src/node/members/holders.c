@@ -114,7 +114,7 @@ void members_config_changed(struct group *group)
     /* A replica that has left the slot gets no more entries. Clients' reads that wait for it to catch up must be
      * answered by another node. A leader still advances its own log, so its reads stay. */
     if (!holds && group->role != RAFT_LEADER)
-        read_leave(group);
+        read_redirect_all(group);
 }
 
 static bool are_same_ids(const node_id *a, uint8_t a_count, const node_id *b, uint8_t b_count)

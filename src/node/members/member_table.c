@@ -267,7 +267,7 @@ static void publish_peers(struct node *node, const struct peer *peers, uint32_t 
     }
     node->published_cluster = membership->identity;
     node->published_replica_count = table->replica_count;
-    node->published_missing = grow_count_missing(node);
+    node->published_unadded_count = grow_count_missing(node);
     node->published_level = table->feature_level;
     mutex_unlock(&node->view_lock);
 }
@@ -331,7 +331,7 @@ static void adapt_to_table(struct node *node)
 
     if (self != NULL && self->state == MEMBERS_REMOVED)
         rejection_set_removed(node, "the member table says so");
-    node->view_due = true; /* other threads need a new copy of the node's state */
+    node->is_publish_due = true; /* other threads need a new copy of the node's state */
 }
 
 /* Refuses a table with a higher feature level than this build's, because the cluster may then use commands that this

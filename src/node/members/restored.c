@@ -313,11 +313,11 @@ void restored_found_relative(struct node *node, const struct node_member *member
     if (!must_stop_for(node, identity, standing))
         return;
 
-    /* The relative is a *rival*: a cluster for which this node must stop. While meets_rival is set, an operator
+    /* The relative is a *rival*: a cluster for which this node must stop. While is_rival_serving is set, an operator
      * cannot end the stop, because both clusters would then serve. restored_tick clears the flag GONE_MS after
      * rival_met_ms. */
     restored->rival_met_ms = node->now_ms;
-    atomic_store(&node->meets_rival, true);
+    atomic_store(&node->is_rival_serving, true);
     if (restored->is_stopped)
         return;
 
@@ -445,10 +445,10 @@ void restored_tick(struct node *node)
     /* Track for how long this node has been serving with a majority, which decides whether it is living. */
     extend_service_period(node);
 
-    /* meets_rival keeps an operator from ending this node's stop while the other cluster serves. Clear it when that
-     * cluster has not answered for GONE_MS. */
+    /* is_rival_serving keeps an operator from ending this node's stop while the other cluster serves. Clear it when
+     * that cluster has not answered for GONE_MS. */
     if (node->now_ms - membership->restored.rival_met_ms >= GONE_MS)
-        atomic_store(&node->meets_rival, false);
+        atomic_store(&node->is_rival_serving, false);
     resume_if_alarm_cleared(node);
     report_relatives(node);
 }

@@ -19,7 +19,7 @@ void group_init(struct group *group, struct node *node, slot_id slot)
 {
     *group = (struct group){.node = node, .slot = slot, .may_lead = RAFT_LEAD_YES, .reliance = RELIANCE_SHARED};
     list_init(&group->dirty);
-    list_init(&group->touched);
+    list_init(&group->stats_stale);
     list_init(&group->commit_due);
     list_init(&group->held);
 }
@@ -31,7 +31,7 @@ void group_mark_dirty(struct group *group)
         list_append(&group->node->dirty, &group->dirty);
 }
 
-void group_note_leader(struct group *group, node_id leader, raft_term term)
+void group_detect_handover(struct group *group, node_id leader, raft_term term)
 {
     bool has_leader_left = group->leader != 0 && leader != group->leader;
     if (!has_leader_left)
@@ -68,8 +68,8 @@ void group_mark_stats_stale(struct group *group)
 {
     /* Other threads cannot ask the core, so they read this copy. */
     atomic_store_explicit(&group->has_amnesia, has_amnesia(group->raft), memory_order_release);
-    if (list_is_empty(&group->touched))
-        list_append(&group->node->touched, &group->touched);
+    if (list_is_empty(&group->stats_stale))
+        list_append(&group->node->stats_stale, &group->stats_stale);
 }
 
 void group_keep_payload(struct group *group, struct blob *blob)

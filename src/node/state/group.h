@@ -35,9 +35,9 @@ enum reliance {
 struct group {
     struct node *node;
     slot_id slot;
-    struct raft *raft;   /* owned */
-    struct list dirty;   /* in node->dirty: the core may have an update */
-    struct list touched; /* in node->touched: changed since stats.c last copied it for other threads */
+    struct raft *raft;       /* owned */
+    struct list dirty;       /* in node->dirty: the core may have an update */
+    struct list stats_stale; /* in node->stats_stale: changed since stats.c last copied it for other threads */
     /* In node->commits_due: this leader must send the commit index to its followers at commit_due_ms at the latest */
     struct list commit_due;
     uint64_t commit_due_ms;
@@ -45,7 +45,7 @@ struct group {
     /* Copied from the last update of the Raft core */
     _Atomic enum raft_role role; /* Any thread may read it */
     node_id leader;              /* 0: none is known */
-    uint64_t leader_since_ms;    /* when `leader` last changed, also to 0; 0: never */
+    uint64_t leader_changed_ms;  /* when `leader` last changed, also to 0; 0: never */
     /* When the previous leader handed over its leadership; 0: that leader failed instead. On a node without a replica,
      * members/ sets this field */
     uint64_t handover_ms;
@@ -60,7 +60,7 @@ struct group {
     raft_index last_name_removal;
     /* The slot was restored from a backup: reads wait until upkeep/expiry.c has deleted the messages that have expired
      * meanwhile */
-    bool is_restored;
+    bool awaits_expiry_after_restore;
 
     /* The log, including what the disk thread has not written yet */
     struct raft_pos base, last; /* base: the entry before the first one */
@@ -142,7 +142,7 @@ void group_mark_dirty(struct group *group);
 void group_update_reliance(struct group *group, const struct raft_config *config);
 /* Records in handover_ms whether a change of leader was orderly. Call it with the core's leader and term before they
  * are copied to the group. */
-void group_note_leader(struct group *group, node_id leader, raft_term term);
+void group_detect_handover(struct group *group, node_id leader, raft_term term);
 /* Returns whether the Raft core is quarantined. Unlike the state REPLICA_QUARANTINED, the result stays true during an
  * install. */
 bool group_is_quarantined(const struct group *group);

@@ -34,7 +34,7 @@ struct node {
     struct group *groups; /* owned array, by slot */
     uint32_t groups_count;
     struct list dirty;       /* groups whose core may have output to carry out */
-    struct list touched;     /* groups that have changed since stats.c last copied them for other threads */
+    struct list stats_stale; /* groups that have changed since stats.c last copied them for other threads */
     struct list commits_due; /* groups whose followers may not know the commit index yet */
     uint64_t kept_bytes;     /* size of the payloads that group_keep_payload holds, in all groups */
     uint64_t tail_bytes;     /* size of the log entries that all groups keep in memory (log_tail.h) */
@@ -43,12 +43,12 @@ struct node {
     enum err (*boot_again)(struct group *group, struct why *why);
 
     /* Set by stats.c, so that lower layers can call it. Publishes the groups that have changed to other threads. */
-    void (*publish)(struct node *node);
+    void (*publish_groups)(struct node *node);
 
     bool is_failed;       /* node_fail was called: nothing is sent or written any more */
     bool has_begun_drain; /* the node is stopping, and has begun to transfer its leaderships */
     bool is_ending;       /* node_end_calls was called: open calls are ended, new ones are refused */
-    bool view_due;        /* stats.c must copy the state for other threads at the end of this turn */
+    bool is_publish_due;  /* stats.c must copy the state for other threads at the end of this turn */
     /* Thread: any */
     atomic_bool draining;          /* node_drain was called: new calls are refused */
     atomic_bool has_damaged_table; /* an SST file is damaged: the latest result of store_has_damage */
@@ -58,8 +58,8 @@ struct node {
     atomic_int rejection;          /* enum err: see node_rejection. Written by members/ */
     /* members/grow.c: a node of 'cluster.members' has data of another cluster, so writes are refused */
     atomic_bool is_disputed;
-    atomic_bool meets_rival; /* members/restored.c: the cluster for which this node has stopped still serves */
-    atomic_bool is_asking;   /* after a restore, the node still asks whether the old cluster runs */
+    atomic_bool is_rival_serving; /* members/restored.c: the cluster for which this node has stopped still serves */
+    atomic_bool is_asking;        /* after a restore, the node still asks whether the old cluster runs */
     struct stats stats;
 
     /* Owned. Each of these structs is visible only in the file or directory named here. */
@@ -98,7 +98,7 @@ struct node {
     char published_identity[NODE_IDENTITY_SIZE];
     struct cluster_identity published_cluster;
     uint32_t published_replica_count;   /* replicas per slot, by the member table */
-    uint32_t published_missing;         /* nodes of 'cluster.members' that the cluster has never had */
+    uint32_t published_unadded_count;   /* nodes of 'cluster.members' that the cluster has never had */
     uint32_t published_level;           /* feature level, by the member table */
     char notice[NODE_NOTICE_MAX_BYTES]; /* why this node is not ready, or ""; see members_set_notice */
 };

@@ -21,7 +21,7 @@ bool peer_is_up(const struct node *node, const struct peer *peer, uint64_t now_m
 {
     if (peer->member.id == node->options.id)
         return true;
-    if (peer->lost || peer->contact_ms == 0)
+    if (peer->is_link_broken || peer->contact_ms == 0)
         return false;
     return now_ms - peer->contact_ms < NODE_PEER_SILENT_MS;
 }
@@ -45,9 +45,9 @@ void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, s
 
 uint32_t peers_count_wanted_copies(const struct node *node)
 {
-    /* published_missing counts the nodes that are configured, but that the cluster has not added yet. They count
+    /* published_unadded_count counts the nodes that are configured, but that the cluster has not added yet. They count
      * too. Leaving nodes do not. */
-    uint32_t holders = node->published_missing;
+    uint32_t holders = node->published_unadded_count;
     for (uint32_t i = 0; i < node->peers_count; i++)
         holders += node->peers[i].state != MEMBERS_LEAVING;
     return MIN(holders, node->published_replica_count);
@@ -60,14 +60,14 @@ void peers_heard(struct node *node, node_id id)
         return;
 
     /* now_ms is the same for all packets of one iteration of the loop, so only the first needs to take the lock. */
-    if (!peer->lost && peer->contact_ms == node->now_ms)
+    if (!peer->is_link_broken && peer->contact_ms == node->now_ms)
         return;
 
     mutex_lock(&node->view_lock);
     bool was_down = peer->up_ms == 0 || node->now_ms - peer->contact_ms >= NODE_PEER_SILENT_MS;
     if (was_down)
         peer->up_ms = node->now_ms;
-    peer->lost = false;
+    peer->is_link_broken = false;
     peer->contact_ms = node->now_ms;
     mutex_unlock(&node->view_lock);
 }
@@ -77,7 +77,7 @@ void peers_lost(struct node *node, node_id id)
     struct peer *peer = node_find_peer(node, id);
     if (peer != NULL) {
         mutex_lock(&node->view_lock);
-        peer->lost = true;
+        peer->is_link_broken = true;
         peer->up_ms = 0;
         mutex_unlock(&node->view_lock);
     }
@@ -89,9 +89,9 @@ void peers_each_second(struct node *node)
         struct peer *peer = &node->peers[i];
         uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
 
-        /* Skip a peer whose connection has broken (`lost`): it stays down until peers_heard is called. Also skip data
+        /* Skip a peer whose connection has broken: it stays down until peers_heard is called. Also skip data
          * that has arrived since the event loop last set now_ms, because its age would be negative. */
-        if (!peer->lost && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
+        if (!peer->is_link_broken && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
             mutex_lock(&node->view_lock);
             peer->contact_ms = heard_ms;
             mutex_unlock(&node->view_lock);

@@ -14,7 +14,7 @@ struct peer {
     struct node_member member;
     uint64_t contact_ms; /* time of the last packet or link event; 0: never */
     uint64_t up_ms;      /* since when the peer has been up without a break; 0: it is down */
-    bool lost;           /* its link broke, and nothing has arrived from it since */
+    bool is_link_broken; /* its link broke, and nothing has arrived from it since */
 
     /* From the peer's last report of its clock (time/cluster_time.c) */
     int64_t clock_ms;        /* the peer's wall clock minus this node's boot clock */

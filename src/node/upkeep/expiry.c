@@ -424,15 +424,15 @@ static bool waits_for_apply(const struct group *group)
  * This function ends that wait, also for later starts of the node. */
 static void end_restore_wait(struct group *group)
 {
-    if (!group->is_restored)
+    if (!group->awaits_expiry_after_restore)
         return;
 
-    group->is_restored = false;
+    group->awaits_expiry_after_restore = false;
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
 
     /* Publish the change to other threads, and answer the reads that have waited. */
     group_mark_stats_stale(group);
-    group->node->view_due = true;
+    group->node->is_publish_due = true;
     read_on_applied(group);
 }
 
