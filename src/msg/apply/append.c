@@ -150,7 +150,7 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     bool becomes_hole = command_original_is_import(original) && user_is_blocked(slot, message->from_uid);
     if (!becomes_hole)
         return OK;
-    const struct command_original hole = original_hole(part->head, part->seq_base, /* timestamp_ms */ 0);
+    const struct command_original hole = original_hole_at_next_seq(part->head, part->seq_base, /* timestamp_ms */ 0);
     return original_look_up(msg, part->head, part->seq_base, /* message */ NULL, &hole, ret_found, why);
 }
 
@@ -471,7 +471,8 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
     }
     /* The imported message of a blocked user becomes a hole of one seq, so that later messages keep their seqs. */
     if (is_blocked) {
-        const struct command_original hole = original_hole(part->head, part->seq_base, original->timestamp_ms);
+        const struct command_original hole =
+            original_hole_at_next_seq(part->head, part->seq_base, original->timestamp_ms);
         store_hole(msg, slot, part, entry, plan, &hole, position);
         result->deleted = true;
         return;
@@ -644,8 +645,8 @@ static bool lacks_payload(const struct slot *slot, const struct command_append *
             /* A withheld payload is not needed if its sender is still blocked, or the import still skips it. */
             if (!original->is_withheld || user_is_blocked(slot, part->messages[m].from_uid))
                 continue;
-            if (!original_is_skipped(slot, planned->head, planned->seq_base, original,
-                                     &plan->originals_found[position]))
+            if (!original_must_be_withheld(slot, planned->head, planned->seq_base, original,
+                                           &plan->originals_found[position]))
                 return true;
         }
     }

@@ -42,7 +42,7 @@
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 
-void job_keep(struct arena *arena, struct row_delete_job *row)
+void job_copy_strings(struct arena *arena, struct row_delete_job *row)
 {
     row->job = arena_copy(arena, row->job);
     fields_keep(arena, delete_origin_fields(&row->origin));
@@ -58,7 +58,7 @@ enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_
     store_value_init(&value);
     enum err err = store_get_delete_job(source.store, source.snapshot, source.slot, log_index, &value, ret);
     if (err == OK)
-        job_keep(source.arena, ret);
+        job_copy_strings(source.arena, ret);
     store_value_done(&value);
     return err == OK ? OK : why_set(why, err, "cannot read a delete job of slot %u", source.slot);
 }
@@ -67,7 +67,7 @@ enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_
 struct search {
     struct job_source source;
     struct job_range range;
-    uint64_t last_number; /* the search ends at the first entry with a higher number */
+    uint64_t max_sort_key; /* the search ends at the first index entry whose `number` is higher */
     struct job_rows found;
     enum err err;
 };
@@ -79,8 +79,7 @@ static bool add_found(void *arg, const struct job_entry *entry)
     struct search *search = arg;
     struct job_rows *found = &search->found;
 
-    /* entry->number is the sort key of the index, such as the log index of the job's last change. */
-    if (entry->number > search->last_number)
+    if (entry->number > search->max_sort_key)
         return false;
 
     if (found->count == found->capacity)
@@ -94,7 +93,7 @@ static bool add_found(void *arg, const struct job_entry *entry)
     return true;
 }
 
-/* Reads the jobs that search->range of an index lists, up to search->last_number. */
+/* Reads the jobs that search->range of an index lists, up to search->max_sort_key. */
 static enum err search_index(struct search *search, struct job_rows *ret, struct why *why)
 {
     struct job_source source = search->source;
@@ -110,7 +109,7 @@ static enum err search_index(struct search *search, struct job_rows *ret, struct
 
 enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why)
 {
-    return search_index(&(struct search){.source = source, .range = range, .last_number = UINT64_MAX}, ret, why);
+    return search_index(&(struct search){.source = source, .range = range, .max_sort_key = UINT64_MAX}, ret, why);
 }
 
 enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why)
@@ -130,7 +129,7 @@ enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_
                            struct why *why)
 {
     /* This index is ordered by the log index of a job's last change, so the search ends at the new floor. */
-    struct search search = {source, jobs_changed_after(old_floor), .last_number = floor};
+    struct search search = {source, jobs_changed_after(old_floor), .max_sort_key = floor};
     struct job_rows expired;
     enum err err = search_index(&search, &expired, why);
 
@@ -273,14 +272,14 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded)
     return has_several_users;
 }
 
-/* Applies BEGIN. Returns when the job began, or is_busy if there is no room for another job. `known` has the stored job
+/* Applies BEGIN. Returns when the job began, or is_busy if there is no room for another job. `with_same_id` has the stored job
  * with the command's id, if there is one. The command is then a repetition, and changes nothing. */
 static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const struct entry *entry,
-                                       const struct job_rows *known)
+                                       const struct job_rows *with_same_id)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
-    if (known->count > 0)
-        return (struct msg_job_result){.began_ms = known->rows[0].began_ms};
+    if (with_same_id->count > 0)
+        return (struct msg_job_result){.began_ms = with_same_id->rows[0].began_ms};
     if (!has_room_for_job(msg, slot, &command->selection))
         return (struct msg_job_result){.is_busy = true};
 
@@ -365,7 +364,7 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
 /* Records which channels an ending job has selected, because an undo needs to know. The job's channel id or prefix is
  * about to be cleared, so this lists the channels by number in row->channel_numbers. With more than JOB_LIST_MAX
  * channels there is no list, and row->channels stays JOB_CHANNELS_UNKNOWN. */
-static enum err list_channels(struct job_source source, struct row_delete_job *row, struct why *why)
+static enum err record_selected_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     const struct selection *selection = &row->selection;
     if (!selection_loses_channel_names(selection)) /* it has no channel id or prefix that will be cleared */
@@ -400,7 +399,7 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
 /* Sets row->left_rows to the ids of the user rows that an ending job has selected, but leaves in the index of users.
  * The job is about to lose its user names, so only these ids can tell an undo whose messages it selected. row->state
  * must already say how the job ends. */
-static enum err list_remaining_user_rows(struct job_source source, struct row_delete_job *row, struct why *why)
+static enum err record_remaining_user_rows(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     struct buf ids = BUF_INIT;
 
@@ -455,7 +454,7 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
  * row->user_channels. The purge after an erasure can then clean only these channels. If they are too many,
  * row->lists_user_channels stays false, and the purge cleans the whole slot.
  * row->state must already say how the job ends. */
-static enum err list_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
+static enum err record_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     /* Only the purge after an erasure of users needs the list. But a job that is no erasure may remove its users' rows,
      * while their deleted bytes are still in the files. A later erasure can no longer find these channels by the rows,
@@ -486,10 +485,10 @@ static enum err list_user_channels(struct job_source source, struct row_delete_j
 /* Records in the row of an ending job what its names have selected, because the row is about to lose these names. */
 static enum err record_what_names_selected(struct job_source source, struct row_delete_job *row, struct why *why)
 {
-    enum err err = list_channels(source, row, why);
+    enum err err = record_selected_channels(source, row, why);
     if (err == OK)
-        err = list_remaining_user_rows(source, row, why);
-    return err == OK ? list_user_channels(source, row, why) : err;
+        err = record_remaining_user_rows(source, row, why);
+    return err == OK ? record_user_channels(source, row, why) : err;
 }
 
 /* Ends a job, and completes `row`, which the caller then writes. row->state must already be the final one. The names
@@ -579,19 +578,19 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
 }
 
 /* The rows that a command needs. */
-struct concerned {
-    struct job_rows jobs;   /* the jobs that it changes; for BEGIN, the job if it is known */
-    struct bytes unblocked; /* the user whose last block it lifts; empty: none */
+struct command_targets {
+    struct job_rows jobs;        /* the jobs that it changes; for BEGIN, the job if it is known */
+    struct bytes unblocked_user; /* the user whose last block it lifts; empty: none */
 };
 
 /* Reads the jobs that a command concerns, and finds the user whom it unblocks. */
-static enum err read_concerned(struct job_source source, const struct command_delete_job *command,
-                               struct concerned *ret, struct why *why)
+static enum err read_command_targets(struct job_source source, const struct command_delete_job *command,
+                                     struct command_targets *ret, struct why *why)
 {
-    *ret = (struct concerned){0};
+    *ret = (struct command_targets){0};
     if (command->step == DELETE_JOB_UNBLOCK) {
-        ret->unblocked = command->selection.from_uid;
-        return jobs_find(source, jobs_blocking(ret->unblocked), &ret->jobs, why);
+        ret->unblocked_user = command->selection.from_uid;
+        return jobs_find(source, jobs_blocking(ret->unblocked_user), &ret->jobs, why);
     }
 
     enum err err = jobs_find_id(source, command->job, &ret->jobs, why);
@@ -606,55 +605,55 @@ static enum err read_concerned(struct job_source source, const struct command_de
     struct job_rows blocking;
     err = jobs_find(source, jobs_blocking(user), &blocking, why);
     if (blocking.count == 1)
-        ret->unblocked = user;
+        ret->unblocked_user = user;
     return err;
 }
 
 enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
-    struct concerned concerned;
+    struct command_targets targets;
     enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err == OK)
-        err = read_concerned(source_of(msg, slot->id), command, &concerned, why);
+        err = read_command_targets(source_of(msg, slot->id), command, &targets, why);
     if (err != OK)
         return err;
 
     if (command->step == DELETE_JOB_BEGIN) {
-        struct msg_job_result result = begin_job(msg, slot, entry, &concerned.jobs);
+        struct msg_job_result result = begin_job(msg, slot, entry, &targets.jobs);
         if (entry->result != NULL)
             entry->result->job = result;
     } else {
-        for (uint32_t i = 0; err == OK && i < concerned.jobs.count; i++)
-            err = change_job(msg, slot, entry, &concerned.jobs.rows[i], why);
+        for (uint32_t i = 0; err == OK && i < targets.jobs.count; i++)
+            err = change_job(msg, slot, entry, &targets.jobs.rows[i], why);
     }
     if (err != OK)
         return err;
 
-    if (concerned.unblocked.len > 0)
-        blocks_set(msg->blocks, slot->id, concerned.unblocked, /* is_blocked */ false);
+    if (targets.unblocked_user.len > 0)
+        blocks_set(msg->blocks, slot->id, targets.unblocked_user, /* is_blocked */ false);
 
     /* Request a purge, because names remain in the command in the Raft log, or in old versions of the job's row. */
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
 
     /* The command may have ended a job and removed its user rows, so clear their caches. The removals are only in
-     * the open batch so far. users_removed_batch_no makes the next lookup of a user row write that batch first. */
+     * the open batch so far. users_uncached_batch_no makes the next lookup of a user row write that batch first. */
     users_clear_caches(msg);
-    msg->users_removed_batch_no = msg->batch_no;
+    msg->users_uncached_batch_no = msg->batch_no;
     return OK;
 }
 
 enum err job_check(struct msg *reader, uint32_t slot, const struct command_delete_job *command, struct why *why)
 {
-    struct concerned concerned;
-    enum err err = read_concerned(source_of(reader, slot), command, &concerned, why);
-    if (err != OK || concerned.jobs.count == 0)
+    struct command_targets targets;
+    enum err err = read_command_targets(source_of(reader, slot), command, &targets, why);
+    if (err != OK || targets.jobs.count == 0)
         return err;
 
     /* A command that ends the job reads more rows (end_job). Make the same reads here, with a copy of the job that is
      * never stored. The first job is enough: only UNBLOCK concerns several, and it ends none. */
-    struct row_delete_job *job = &concerned.jobs.rows[0];
+    struct row_delete_job *job = &targets.jobs.rows[0];
     enum delete_job_state state = next_state(job->state, command->step);
     if (state == job->state)
         return OK;

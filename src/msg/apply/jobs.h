@@ -53,7 +53,7 @@ MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry);
 /* Removes the rows of these jobs, and returns the sum of their hashes. */
 struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs);
-void job_keep(struct arena *arena, struct row_delete_job *row); /* copies its strings to arena */
+void job_copy_strings(struct arena *arena, struct row_delete_job *row); /* *row then points to the copies */
 /* Clears the user and channel names in *row, which is of an ended job. The name of a blocked user stays. */
 void job_withhold_names(struct row_delete_job *row);
 

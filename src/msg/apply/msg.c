@@ -99,8 +99,8 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     if (msg->touched_count == 0)
         return OK;
 
-    /* The batch must contain only whole entries. finished_changes is its size at the end of the last entry. */
-    assert(store_batch_count(msg->batch) == msg->finished_changes);
+    /* The batch must contain only whole entries. */
+    assert(store_batch_count(msg->batch) == msg->batch_count_after_last_entry);
 
     /* The applied index and the digest of each slot go into the same batch as its rows. */
     struct arena arena;
@@ -126,7 +126,7 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
      * expiry_publish tells the leader which channels to check for expired messages, so it follows the write. */
     heads_publish(msg);
     enum err err = store_write(msg->store, msg->batch, /* sync */ false, why);
-    msg->finished_changes = 0;
+    msg->batch_count_after_last_entry = 0;
     expiry_publish(msg);
     return err;
 }
@@ -142,11 +142,11 @@ void entry_discard(struct msg *msg)
 static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index, uint64_t term, struct why *why)
 {
     assert(index > slot->applied.index);
-    msg->finished_changes = store_batch_count(msg->batch);
+    msg->batch_count_after_last_entry = store_batch_count(msg->batch);
     slot->applied.index = index;
     slot->applied.term = term;
     recent_end_entry(msg->recent, slot->id, index); /* the cache of the latest changes now has this entry */
-    slot_touch(msg, slot);
+    slot_mark_changed_in_batch(msg, slot);
 
     if (store_batch_bytes(msg->batch) > msg->batch_max_bytes) {
         enum err err = msg_apply_flush(msg, why);
@@ -204,7 +204,7 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
  * have been forgotten, and then its name must not stay in the log.
  *
  * Call it right after the command is applied. The heads of its channels are then cached, if the channels exist. */
-static bool is_about_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
+static bool names_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
 {
     switch ((enum command_kind)command->kind) {
     case COMMAND_DELETE:
@@ -244,7 +244,7 @@ static bool is_about_absent_channel(const struct msg *msg, const struct slot *sl
 static void request_purge_if_channel_absent(struct msg *msg, const struct slot *slot, const struct entry *entry)
 {
     const struct command *command = entry->command;
-    if (is_about_absent_channel(msg, slot, command))
+    if (names_absent_channel(msg, slot, command))
         store_put_purge_marker(msg->batch, slot->id,
                                command->kind == COMMAND_DROP_TTLS ? STORE_SLOT_REPLACED : STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, command->time_ms});
@@ -267,7 +267,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
         request_purge_if_channel_absent(msg, slot, entry);
         err = finish_entry(msg, slot, entry->index, entry->term, why);
     } else { /* the entry may be applied again, so it must have changed nothing */
-        assert_in_tests(store_batch_count(msg->batch) == msg->finished_changes);
+        assert_in_tests(store_batch_count(msg->batch) == msg->batch_count_after_last_entry);
         assert_in_tests(hash128_is_equal(slot->applied.digest, digest_before));
     }
 

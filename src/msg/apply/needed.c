@@ -34,10 +34,10 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
 
     /* A floor has two log indexes: `requested` for the deletes that clients have requested, and `index` for all other
-     * records. Each rises past one range of records (floor_part). Stepping through the records is enough to load them
+     * records. Each rises past one range of records (floor_passed_range). Stepping through the records is enough to load them
      * and to find damage. */
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
-        struct range range = floor_part(state.floor, floor, part);
+        struct range range = floor_passed_range(state.floor, floor, part);
         struct store_iter *iter = store_iter_delete_log(reader->store, reader->snapshot, slot, /* channel: all */ NULL,
                                                         range.start, range.end);
         while (store_iter_next(iter))
@@ -136,8 +136,8 @@ enum err msg_check_needed_rows(struct msg *msg, uint32_t slot, struct bytes enco
 
 /* Loads the rows that one message of an append will need into the store's cache. It does so by making the same lookups
  * as the apply thread, and discarding their results. */
-static enum err read_message(struct msg *reader, struct slot *slot, const struct command_append *append,
-                             struct msg_missing_message missing, struct why *why)
+static enum err preload_message_rows(struct msg *reader, struct slot *slot, const struct command_append *append,
+                                     struct msg_missing_message missing, struct why *why)
 {
     const struct command_part *part = &append->parts[missing.part];
 
@@ -167,7 +167,7 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
 }
 
 /* Reads the rows that slot_open needs after slot_read_state. */
-static enum err read_slot(struct msg *reader, uint32_t slot, struct why *why)
+static enum err preload_rest_of_slot(struct msg *reader, uint32_t slot, struct why *why)
 {
     enum err err = store_get_applied(reader->store, reader->snapshot, slot, &(struct row_applied){0});
     if (err != OK)
@@ -188,7 +188,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
      * into memory. An entry without a command (`encoded` is empty) needs nothing else. */
     enum err err = slot_read_state(reader.store, reader.snapshot, slot_id, &slot.state, why);
     if (err == OK && !missing->is_slot_open)
-        err = read_slot(&reader, slot_id, why);
+        err = preload_rest_of_slot(&reader, slot_id, why);
     if (err == OK && encoded.len > 0)
         err = command_decode(encoded, &reader.arena, &command, why);
 
@@ -202,7 +202,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     uint64_t first = (uint64_t)missing->count * share / shares;
     uint64_t end = (uint64_t)missing->count * (share + 1) / shares;
     for (uint64_t i = first; err == OK && i < end; i++)
-        err = read_message(&reader, &slot, &command.append, missing->messages[i], why);
+        err = preload_message_rows(&reader, &slot, &command.append, missing->messages[i], why);
 
     reader_close(&reader);
     return err;

@@ -67,7 +67,7 @@ bool original_is_new(const struct command_original *original, const struct dedup
     return true;
 }
 
-struct command_original original_hole(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms)
+struct command_original original_hole_at_next_seq(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms)
 {
     uint64_t seq = (head->last_seq == 0 ? seq_base : head->last_seq) + 1;
     return (struct command_original){.timestamp_ms = timestamp_ms, .seq = seq, .end_seq = seq};
@@ -93,8 +93,8 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
     return ret->err != OK || ret->duplicate;
 }
 
-bool original_is_skipped(const struct slot *slot, const struct head *head, uint64_t seq_base,
-                         const struct command_original *original, const struct original_found *found)
+bool original_must_be_withheld(const struct slot *slot, const struct head *head, uint64_t seq_base,
+                               const struct command_original *original, const struct original_found *found)
 {
     if (original->seq != 0)
         return found->result.deleted || found->result.edited;

@@ -68,7 +68,7 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
 }
 
 /* The visitor of proofs_find: copies the first proof to *ret, and stops. */
-static bool take_first(void *ret, const struct row_proof *row)
+static bool copy_first_proof(void *ret, const struct row_proof *row)
 {
     *(struct row_proof *)ret = *row;
     return false;
@@ -78,7 +78,7 @@ enum err proofs_find(struct store *store, const struct store_snapshot *snapshot,
                      uint64_t log_index, struct row_proof *ret)
 {
     *ret = (struct row_proof){0};
-    enum err err = store_visit_proofs(store, snapshot, slot, scope, log_index, take_first, ret);
+    enum err err = store_visit_proofs(store, snapshot, slot, scope, log_index, copy_first_proof, ret);
     /* No entry has the log index 0, so that value means that the visitor was not called. */
     return err == OK && ret->log_index == 0 ? ERR_NOT_FOUND : err;
 }

@@ -44,7 +44,7 @@ struct sender_row {
     struct bytes name;
     struct row_user_channel row;
     bool exists;
-    bool may_have_message; /* after the seq up to which the leader has read the channel */
+    bool may_have_new_message; /* after the seq up to which the leader has read the channel */
 };
 
 /* What a command has read. */
@@ -91,8 +91,8 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
 /* ---- reading ---------------------------------------------------------------------------------- */
 
 /* Reads the user row of each user that the command lists into plan->senders. by_name maps each name to its element. */
-static enum err read_rows(struct msg *msg, uint32_t slot, const struct command_drop_senders *command,
-                          struct drop_plan *plan, struct map *by_name)
+static enum err read_user_rows(struct msg *msg, uint32_t slot, const struct command_drop_senders *command,
+                               struct drop_plan *plan, struct map *by_name)
 {
     plan->senders = arena_zero(&msg->arena, command->users_count * sizeof(*plan->senders));
     for (uint32_t i = 0; i < command->users_count; i++) {
@@ -115,31 +115,31 @@ static enum err read_rows(struct msg *msg, uint32_t slot, const struct command_d
     return OK;
 }
 
-/* Sets may_have_message for each sender of the plan who has written after through_seq, the last seq that the leader has
+/* Sets may_have_new_message for each sender of the plan who has written after through_seq, the last seq that the leader has
  * read. If these messages are too many to read, sets it for all senders. */
 static enum err find_recent_senders(struct msg *msg, const struct head *head, uint64_t through_seq,
                                     struct drop_plan *plan, const struct map *by_name)
 {
-    bool is_too_long = head->last_seq - through_seq > SENDERS_TAIL_MAX;
+    bool is_too_much_to_read = head->last_seq - through_seq > SENDERS_TAIL_MAX;
     enum err err = OK;
 
-    if (!is_too_long && through_seq < head->last_seq) {
+    if (!is_too_much_to_read && through_seq < head->last_seq) {
         struct store_iter *iter = store_iter_messages(msg->store, msg->snapshot, head->slot, head->channel,
                                                       through_seq + 1, head->last_seq, /* descending */ false);
-        for (uint64_t bytes = 0; !is_too_long && store_iter_next(iter);) {
+        for (uint64_t bytes = 0; !is_too_much_to_read && store_iter_next(iter);) {
             const struct message_body *message = &store_iter_message(iter)->body;
             struct sender_row *sender = map_find(by_name, message->from_uid);
             if (sender != NULL)
-                sender->may_have_message = true;
+                sender->may_have_new_message = true;
 
             bytes += message->payload.len;
-            is_too_long = bytes > SENDERS_TAIL_MAX_BYTES;
+            is_too_much_to_read = bytes > SENDERS_TAIL_MAX_BYTES;
         }
         err = store_iter_done(iter);
     }
 
-    for (uint32_t i = 0; is_too_long && i < plan->count; i++)
-        plan->senders[i].may_have_message = true;
+    for (uint32_t i = 0; is_too_much_to_read && i < plan->count; i++)
+        plan->senders[i].may_have_new_message = true;
     return err;
 }
 
@@ -158,7 +158,7 @@ static enum err read_plan(struct msg *msg, struct slot *slot, const struct comma
         return err;
 
     struct map *by_name = map_new();
-    err = read_rows(msg, slot->id, command, ret, by_name);
+    err = read_user_rows(msg, slot->id, command, ret, by_name);
     if (err == OK)
         err = find_recent_senders(msg, head, command->through_seq, ret, by_name);
     if (err == OK)
@@ -214,12 +214,12 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
     if (err != OK)
         return err;
 
-    /* Mark or remove each row. lacks_row notes whether the command lists a user for whom no row was found. */
-    bool has_removed = false, lacks_row = plan.count == 0;
+    /* Mark or remove each row. may_name_user_without_row notes whether the command lists a user for whom no row was found. */
+    bool has_removed = false, may_name_user_without_row = plan.count == 0;
     for (uint32_t i = 0; i < plan.count; i++) {
         const struct sender_row *sender = &plan.senders[i];
-        lacks_row |= !sender->exists;
-        if (!sender->exists || sender->may_have_message)
+        may_name_user_without_row |= !sender->exists;
+        if (!sender->exists || sender->may_have_new_message)
             continue;
 
         /* The first command that names a row marks it. A later one removes it, once the mark is old enough. */
@@ -234,7 +234,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
     /* The command has put user names into the Raft log, and they must not stay there forever. For a user who has a row,
      * a purge follows when that row is removed. For a user without one, request the purge now. */
     const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
-    if (lacks_row)
+    if (may_name_user_without_row)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);
 
     /* The keys of removed rows stay in the tables until a purge. Also store the log index of this removal: a delta

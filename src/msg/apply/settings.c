@@ -90,7 +90,7 @@ uint64_t floor_skip_removed(struct floor floor, uint64_t index)
     return MAX(index, floor.kept_count == 0 ? floor.index : floor.requested);
 }
 
-struct range floor_part(struct floor old, struct floor raised, int part)
+struct range floor_passed_range(struct floor old, struct floor raised, int part)
 {
     if (part == FLOOR_PART_KEPT)
         return (struct range){old.requested + 1, MIN(raised.requested, old.index)};
@@ -125,7 +125,7 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     struct hash128 removed_hash = {0};
     struct map *changed_jobs = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
-        struct range range = floor_part(slot->state.floor, floor, part);
+        struct range range = floor_passed_range(slot->state.floor, floor, part);
         struct store_iter *iter = store_iter_delete_log(msg->store, /* snapshot */ NULL, slot->id, /* channel */ NULL,
                                                         range.start, range.end);
         while (store_iter_next(iter)) {

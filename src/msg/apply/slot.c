@@ -60,7 +60,7 @@ void slot_free(struct msg *msg, struct slot *slot)
     }
 }
 
-void slot_touch(struct msg *msg, struct slot *slot)
+void slot_mark_changed_in_batch(struct msg *msg, struct slot *slot)
 {
     if (slot->is_touched)
         return;
@@ -329,7 +329,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     return OK;
 }
 
-void slot_forget(struct msg *msg, uint32_t id)
+void slot_uncache(struct msg *msg, uint32_t id)
 {
     assert(msg->slots[id] == NULL || !msg->slots[id]->is_touched);
     heads_uncache_slot(msg, id);

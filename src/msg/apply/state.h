@@ -137,9 +137,9 @@ struct msg {
     struct slot **slots;     /* owned; NULL: not loaded yet */
     uint32_t *touched_slots; /* owned; slots with entries in the open batch */
     uint32_t touched_count;
-    struct store_batch *batch; /* owned */
-    uint64_t batch_no;         /* number of the open batch */
-    uint64_t finished_changes; /* store_batch_count of the open batch after the last complete entry */
+    struct store_batch *batch;             /* owned */
+    uint64_t batch_no;                     /* number of the open batch */
+    uint64_t batch_count_after_last_entry; /* store_batch_count of the open batch after the last complete entry */
     struct list heads_lru;
     atomic_uint_fast64_t heads_bytes, head_hits, head_misses; /* statistics of `heads`; any thread may read them */
     struct map *fresh;             /* owned; dedup id -> dedup row in the open batch; NULL: none */
@@ -171,10 +171,10 @@ struct msg {
      * cache */
     struct user_filter *user_filter;
     struct map *known_users; /* owned; hash of (channel, user) -> its recently read or written user row; NULL: none */
-    struct known_user *last_known;   /* the newest of known_users, which form a list; in users_arena */
-    struct arena users_arena;        /* owned */
-    uint64_t users_batch_no;         /* batch_no at the last write of a user row */
-    uint64_t users_removed_batch_no; /* batch_no at the last change of user rows that known_users lacks */
+    struct known_user *last_known;    /* the newest of known_users, which form a list; in users_arena */
+    struct arena users_arena;         /* owned */
+    uint64_t users_written_batch_no;  /* batch_no at the last write of a user row */
+    uint64_t users_uncached_batch_no; /* batch_no at the last change of user rows that known_users lacks */
     /* The channel and the user that this entry has handled last. Their user row needs no further change in this entry.
      * handled_head NULL: there is no such pair. */
     const struct head *handled_head;
@@ -196,8 +196,8 @@ void entry_discard(struct msg *msg);
 /* slot.c */
 /* Returns the slot, and loads its state from the store if it is not in memory yet. */
 MUST_USE enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *why);
-void slot_free(struct msg *msg, struct slot *slot);  /* NULL is fine */
-void slot_touch(struct msg *msg, struct slot *slot); /* records that the open batch has an entry of the slot */
+void slot_free(struct msg *msg, struct slot *slot);                  /* NULL is fine */
+void slot_mark_changed_in_batch(struct msg *msg, struct slot *slot); /* for msg_apply_flush */
 /* These two add the hash of a row to the slot's digest, and subtract it. Call them for each replicated row that is
  * written or removed, and both for one that is replaced. */
 void slot_digest_add(struct slot *slot, struct hash128 hash);
@@ -228,7 +228,7 @@ MUST_USE enum err slot_read_proven(struct store *store, const struct store_snaps
                                    struct msg_proven *ret, struct why *why);
 /* Drops all that is cached about a slot, so that slot_open loads it anew. Call it after the slot's rows were replaced,
  * for example by a copy from another node. The open batch must have no changes of the slot. */
-void slot_forget(struct msg *msg, uint32_t id);
+void slot_uncache(struct msg *msg, uint32_t id);
 
 /* Returns a temporary slot for code that only makes the reads of a command. Its applied index is the highest possible,
  * because head_get takes a message above the applied index for damage. */
@@ -347,10 +347,10 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
                                uint64_t now_ms, struct msg_append_result *ret);
 /* Returns whether the payload of an imported message must stay out of the Raft log: the import will skip the message in
  * any case, and its text may be one that was deleted or replaced here. `found` is from original_look_up. */
-bool original_is_skipped(const struct slot *slot, const struct head *head, uint64_t seq_base,
-                         const struct command_original *original, const struct original_found *found);
+bool original_must_be_withheld(const struct slot *slot, const struct head *head, uint64_t seq_base,
+                               const struct command_original *original, const struct original_found *found);
 /* Returns a hole that covers only the channel's next seq. */
-struct command_original original_hole(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms);
+struct command_original original_hole_at_next_seq(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms);
 /* Checks that an original timestamp is between last_ms and now_ms. *ret must be zero, and is set only on an error. */
 enum err original_check_time(const struct command_original *original, uint64_t last_ms, uint64_t now_ms,
                              struct msg_append_result *ret);
@@ -452,12 +452,12 @@ bool floor_removes(struct floor floor, const struct row_delete_record *record);
 /* Returns the log index after which a scan for the delete records above `index` should begin. It is higher than `index`
  * if the floor shows that the records in between are gone. A scan would step over a tombstone for each of them. */
 uint64_t floor_skip_removed(struct floor floor, uint64_t index);
-/* Raising the floor from `old` to `raised` removes delete records from two ranges of log indexes. floor_part returns
+/* Raising the floor from `old` to `raised` removes delete records from two ranges of log indexes. floor_passed_range returns
  * one of them, which can be empty. For example, if `requested` rises from 10 to 20, and `index` from 50 to 60:
  * - Part 0 (FLOOR_PART_KEPT) is 11 to 20. Only records of requested deletes are left there.
  * - Part 1 is 51 to 60. It still has records of all kinds. */
 enum { FLOOR_PART_KEPT = 0, FLOOR_PARTS = 2 };
-struct range floor_part(struct floor old, struct floor raised, int part);
+struct range floor_passed_range(struct floor old, struct floor raised, int part);
 /* Reads the jobs that raising the floor concerns: those that expire, and the running ones, whose counts it may
  * change. They are in msg->arena. */
 struct job_rows;

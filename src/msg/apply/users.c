@@ -152,7 +152,7 @@ void users_trim_cache(struct msg *msg)
     msg->handled_head = NULL; /* this entry has handled no (channel, user) pair yet */
 
     /* A read of the store would miss a user row that is still in the open batch, so known_users must keep it. */
-    bool batch_has_user_rows = msg->users_batch_no == msg->batch_no;
+    bool batch_has_user_rows = msg->users_written_batch_no == msg->batch_no;
     if (msg->known_users == NULL || batch_has_user_rows)
         return;
 
@@ -175,7 +175,7 @@ void users_uncache_pair(struct msg *msg, uint32_t slot, struct channel channel, 
     assert(msg->known_users == NULL);
 
     filter_remove(msg, pair_hash(msg, slot, channel, from_uid));
-    msg->users_removed_batch_no = msg->batch_no; /* the next lookup must write the open batch */
+    msg->users_uncached_batch_no = msg->batch_no; /* the next lookup must write the open batch */
 }
 
 static struct bytes hash_key(const struct hash128 *hash)
@@ -212,7 +212,7 @@ bool user_is_blocked(const struct slot *slot, struct bytes from_uid)
 
 /* Returns the counter for the hash of from_uid: how many user names of running jobs have that hash. If it is 0, no
  * running job selects this user. */
-static uint32_t *job_user_count(const struct msg *msg, struct bytes from_uid)
+static uint32_t *job_user_counter(const struct msg *msg, struct bytes from_uid)
 {
     return &msg->job_user_counts[hash64_of(from_uid, msg->ids_key) % JOB_USER_HASHES];
 }
@@ -221,7 +221,7 @@ static uint32_t *job_user_count(const struct msg *msg, struct bytes from_uid)
 static uint64_t running_job_index(const struct msg *msg, const struct slot *slot, struct bytes from_uid)
 {
     /* Most senders have no job. The counts tell that without a search. */
-    if (slot->user_jobs_count == 0 || *job_user_count(msg, from_uid) == 0)
+    if (slot->user_jobs_count == 0 || *job_user_counter(msg, from_uid) == 0)
         return 0;
 
     for (uint32_t i = slot->user_jobs_count; i-- > 0;)
@@ -264,7 +264,7 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     /* If the open batch removes user rows or marks them as idle, the store still has their old state. Write that batch
      * before reading. */
     enum err err = OK;
-    if (msg->users_removed_batch_no == msg->batch_no)
+    if (msg->users_uncached_batch_no == msg->batch_no)
         err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
@@ -294,13 +294,13 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         return;
     set_just_handled(msg, head, from_uid);
 
-    /* job_index is the log index at which the user's latest running job began, or 0 if there is no such job. */
-    uint64_t job_index = running_job_index(msg, slot, from_uid);
+    /* job_begin_index is the log index at which the user's latest running job began, or 0 if there is no such job. */
+    uint64_t job_begin_index = running_job_index(msg, slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
     if (known == NULL) {
         /* The usual case: the filter says that the row exists and is not idle, and no job will remove it. */
-        if (job_index == 0 && filter_has(msg, hash))
+        if (job_begin_index == 0 && filter_has(msg, hash))
             return;
         /* For an existing channel, user_look_up has either found the pair in the filter or made it known. So this
          * channel is new, and has no user rows yet. */
@@ -310,7 +310,7 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
     /* Write the row in three cases: it does not exist, it is idle, or it is older than the user's running job. The job
      * removes such older rows when it ends. A later erasure finds the user's channels by these rows, so it would then
      * miss the new message. */
-    bool has_lasting_row = known->exists && known->row.log_index >= job_index;
+    bool has_lasting_row = known->exists && known->row.log_index >= job_begin_index;
     if (has_lasting_row && !known->row.is_idle)
         return;
 
@@ -336,20 +336,20 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
 
     slot_digest_add(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     store_put_user_channel(msg->batch, slot->id, from_uid, head->channel, &known->row);
-    msg->users_batch_no = msg->batch_no; /* makes users_trim_cache keep the row until this batch is written */
+    msg->users_written_batch_no = msg->batch_no; /* makes users_trim_cache keep the row until this batch is written */
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
 /* Updates msg->job_user_counts. Call it when a list of users has entered msg->job_users (step 1), and before it
  * leaves (step -1). */
-static void count_users(struct msg *msg, struct bytes users, int step)
+static void update_job_user_counts(struct msg *msg, struct bytes users, int step)
 {
     if (msg->job_user_counts == NULL)
         msg->job_user_counts = alloc_array(JOB_USER_HASHES, sizeof(*msg->job_user_counts));
 
     for (struct bytes name; selection_next_user(&users, &name);)
-        *job_user_count(msg, name) += (uint32_t)step;
+        *job_user_counter(msg, name) += (uint32_t)step;
 }
 
 void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
@@ -362,7 +362,7 @@ void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete
 
     /* The slots share the list, so only the first of them counts its names. */
     if (users->references == 1)
-        count_users(msg, users->bytes, 1);
+        update_job_user_counts(msg, users->bytes, 1);
     atomic_store(&msg->job_users_bytes, msg->job_users.bytes);
 
     slot->user_jobs =
@@ -374,7 +374,7 @@ void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete
 static void drop_users(struct msg *msg, struct interned *users)
 {
     if (users->references == 1)
-        count_users(msg, users->bytes, -1);
+        update_job_user_counts(msg, users->bytes, -1);
     intern_drop(&msg->job_users, users);
     atomic_store(&msg->job_users_bytes, msg->job_users.bytes);
 }

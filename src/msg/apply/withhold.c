@@ -2,7 +2,7 @@
 /* Keeps erased text out of the Raft log. Before the leader proposes an append, it *withholds* the payload of a message
  * in two cases that its applied state decides:
  * - The sender is blocked, whatever else is wrong with the request.
- * - An import will skip the message (original_is_skipped).
+ * - An import will skip the message (original_must_be_withheld).
  *
  * The message keeps its place in the command, and gets its result when the command is applied, like any other. By then
  * the reason may be gone, for example because the block was lifted. append.c then refuses the whole command, and the
@@ -91,7 +91,7 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         bool is_skipped = false;
         if (has_head && !is_hole) {
             enum err err = original_look_up(state->reader, head, seq_base, &part->messages[m], original, &found, NULL);
-            is_skipped = err == OK && original_is_skipped(&state->slot, head, seq_base, original, &found);
+            is_skipped = err == OK && original_must_be_withheld(&state->slot, head, seq_base, original, &found);
         }
         if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
             continue;

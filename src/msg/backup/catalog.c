@@ -34,8 +34,8 @@ void msg_catalog_free(struct msg_catalog *catalog)
         ranges_done(&channel->deleted);
     map_free(catalog->by_name, /* free_value */ NULL);
     arena_done(&catalog->arena);
-    buf_done(&catalog->key);
-    buf_done(&catalog->ranges);
+    buf_done(&catalog->last_key);
+    buf_done(&catalog->decode_memory);
     free(catalog);
 }
 
@@ -48,9 +48,9 @@ struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel 
         return NULL;
 
     /* The rows of a channel are consecutive, so the last result is usually the right one. */
-    if (catalog->found == NULL || !channel_is_equal(catalog->found->name, name))
-        catalog->found = map_find(catalog->by_name, name_key_of(name, &space));
-    return catalog->found;
+    if (catalog->last_found == NULL || !channel_is_equal(catalog->last_found->name, name))
+        catalog->last_found = map_find(catalog->by_name, name_key_of(name, &space));
+    return catalog->last_found;
 }
 
 struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct channel name,
@@ -82,7 +82,7 @@ static int compare_seq_with_edit(const void *seq, const void *edit)
     return compare_u64s(seq, &((const struct listed_edit *)edit)->seq);
 }
 
-uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq)
+uint64_t listed_last_edit_index(const struct listed_channel *channel, uint64_t seq)
 {
     if (channel->edits_count == 0)
         return 0;
@@ -94,7 +94,7 @@ uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq)
 /* ---- rows: each function adds a row to the catalog, or returns false if it contradicts earlier rows ---- */
 
 /* Adds a channel row to the catalog. Returns false if it is invalid, or cannot belong to this slot of the source. */
-static bool list_channel(struct msg_catalog *catalog, const struct store_row *row)
+static bool record_channel(struct msg_catalog *catalog, const struct store_row *row)
 {
     const struct backup_scope *scope = &catalog->scope;
     if (channel_check(row->channel, NULL) != OK || channel_slot(row->channel, scope->slot_count) != scope->slot)
@@ -168,13 +168,13 @@ static bool record_message(struct msg_catalog *catalog, struct backup_row *row)
      * source. */
     if (row->listed == NULL || !listed_has_message(row->listed, decoded->number))
         return false;
-    if (listed_last_edit(row->listed, decoded->number) != decoded->message.edit.log_index)
+    if (listed_last_edit_index(row->listed, decoded->number) != decoded->message.edit.log_index)
         return false;
     if (message_id_log_index(decoded->message.message_id) > catalog->scope.index)
         return false;
 
     row->hash = row_message_hash(decoded->slot, decoded->channel, decoded->number, &decoded->message);
-    message_sum_add(&row->listed->included, row->hash);
+    message_sum_add(&row->listed->received, row->hash);
     return true;
 }
 
@@ -186,7 +186,7 @@ static bool record_row(struct msg_catalog *catalog, struct backup_row *row)
     if (row->decoded.family == STORE_MESSAGES)
         return record_message(catalog, row);
     if (row->decoded.family == STORE_CHANNELS)
-        return list_channel(catalog, &row->decoded);
+        return record_channel(catalog, &row->decoded);
     if (row->decoded.family == STORE_DELETED)
         return record_deleted_range(catalog, &row->decoded);
     if (row->decoded.family == STORE_DELETE_LOG)
@@ -214,13 +214,13 @@ static enum err check_channels(const struct msg_catalog *catalog, struct why *wh
 static bool advance_in_order(struct msg_catalog *catalog, const struct chunk_row *raw)
 {
     uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family; /* above all families */
-    bool is_in_order = rank > catalog->rank;
-    if (rank == catalog->rank)
-        is_in_order = bytes_compare(raw->key, buf_bytes(&catalog->key)) > 0;
+    bool is_in_order = rank > catalog->last_family_rank;
+    if (rank == catalog->last_family_rank)
+        is_in_order = bytes_compare(raw->key, buf_bytes(&catalog->last_key)) > 0;
 
-    catalog->rank = rank;
-    buf_clear(&catalog->key);
-    buf_append_bytes(&catalog->key, raw->key);
+    catalog->last_family_rank = rank;
+    buf_clear(&catalog->last_key);
+    buf_append_bytes(&catalog->last_key, raw->key);
     return is_in_order;
 }
 
@@ -230,7 +230,7 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
     struct reader reader = reader_of(rows);
     struct backup_row row;
     while (chunk_row_next(&reader, &row.raw)) {
-        enum err err = backup_row_decode(&row, slot, &catalog->ranges, why);
+        enum err err = backup_row_decode(&row, slot, &catalog->decode_memory, why);
         if (err != OK)
             return err;
         if (!advance_in_order(catalog, &row.raw))
@@ -275,11 +275,11 @@ enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts
         return err;
 
     /* A differential backup has only the messages after the log index `since`. In a full source, the messages that it
-     * has supplied (`included`) must be exactly those that its catalog lists (`existing`). */
+     * has supplied must be exactly those that its catalog lists (`existing`). */
     if (catalog->scope.since != 0)
         return OK;
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
-        if (!message_sum_is_equal(channel->included, channel->existing))
+        if (!message_sum_is_equal(channel->received, channel->existing))
             return why_set(why, ERR_CORRUPT, "the messages of channel %u/%.*s in slot %u do not match its totals",
                            channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data, slot);
     return OK;

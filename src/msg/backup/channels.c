@@ -162,7 +162,8 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
         /* Keep the dedup row if the message was edited, because sending it again would bring back the text that the
          * edit has removed. The deciding source lists the edits that it knows. If only another source knows the edit,
          * the lost message is in `revoked`. */
-        bool is_edited = listed_last_edit(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq);
+        bool is_edited =
+            listed_last_edit_index(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq);
         if (is_edited)
             continue;
 
@@ -251,7 +252,7 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
                                struct listed_channel *channel, struct why *why)
 {
     struct merged_channel *merged = channel->merged;
-    assert(merged->found.count == 0); /* no source is still being read */
+    assert(merged->newly_supplied.count == 0); /* no source is still being read */
 
     /* If every message was supplied, their count and hash must be what the deciding source expects. */
     bool has_all = merged->missing.count == 0;
@@ -262,16 +263,16 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
                        channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data);
 
     /* Another source may know of deletes and edits that the deciding source lacks. `revoked` has the seqs of these
-     * deletes and edits, and `replaced` only those of the edits. A deleted message is not lost, because it should be
+     * deletes and edits, and `revoked_by_edit` only those of the edits. A deleted message is not lost, because it should be
      * gone. An edited message is lost: its old text must not be restored, and the merge has not taken its new text. */
     ranges_subtract(&merged->missing, &merged->revoked);
-    ranges_add_all(&merged->missing, merged->replaced.items, merged->replaced.count);
+    ranges_add_all(&merged->missing, merged->revoked_by_edit.items, merged->revoked_by_edit.count);
     if (merged->missing.count > 0)
         merge->options.on_lost(channel->name, ranges_size(&merged->missing), merge->options.arg);
 
     /* The deleted ranges and totals of the deciding source are right only for exactly its messages. Rebuild them if a
-     * message is missing or revoked, or if the restore has undone a delete (has_returned). */
-    bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_returned;
+     * message is missing or revoked, or if the restore has undone a delete. */
+    bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_undeleted_messages;
     if (is_unchanged) {
         assert_in_tests(merged->written.count + channel->row.deleted_count == channel->row.last_seq);
         return put_channel(merge, channel, why);

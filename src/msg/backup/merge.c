@@ -124,18 +124,18 @@ static void put_row(struct msg_merge *merge, const struct backup_row *row)
 static void supply_message(struct msg_merge *merge, struct listed_channel *channel, const struct backup_row *row)
 {
     uint64_t seq = row->decoded.number;
-    assert(listed_has_message(channel, seq));                                      /* it is not deleted */
-    assert(row->decoded.message.edit.log_index == listed_last_edit(channel, seq)); /* its text is not replaced */
-    assert_in_tests(!ranges_has(&channel->merged->found, seq));
+    assert(listed_has_message(channel, seq));                                            /* it is not deleted */
+    assert(row->decoded.message.edit.log_index == listed_last_edit_index(channel, seq)); /* its text is not replaced */
+    assert_in_tests(!ranges_has(&channel->merged->newly_supplied, seq));
     assert_in_tests(channel->merged->written.count < channel->existing.count);
 
-    ranges_add(&channel->merged->found, seq, seq);
+    ranges_add(&channel->merged->newly_supplied, seq, seq);
     message_sum_add(&channel->merged->written, row->hash);
     put_message(merge, row);
 }
 
 /* Writes a message of the current source if the slot still lacks it in this version, or if an undo brings it back. */
-static enum err take_message(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+static enum err copy_message_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     uint64_t seq = row->decoded.number;
     struct listed_channel *channel = catalog_find(merge->decider, row->decoded.channel);
@@ -144,7 +144,7 @@ static enum err take_message(struct msg_merge *merge, const struct backup_row *r
 
     /* The log index of the last edit identifies the version of a message. An older source may have a text that was
      * replaced since, which must not return. */
-    if (is_missing && listed_last_edit(channel, seq) == row->decoded.message.edit.log_index) {
+    if (is_missing && listed_last_edit_index(channel, seq) == row->decoded.message.edit.log_index) {
         supply_message(merge, channel, row);
         return OK;
     }
@@ -155,7 +155,7 @@ static enum err take_message(struct msg_merge *merge, const struct backup_row *r
     struct listed_channel *target_channel = NULL;
     enum err err = undo_admit(merge, row, &target_channel, why);
     if (err == OK && target_channel != NULL) {
-        merged_of(merge, target_channel)->has_returned = true;
+        merged_of(merge, target_channel)->has_undeleted_messages = true;
         put_message(merge, row);
     }
     return err;
@@ -190,12 +190,12 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
     ranges_done(&gone);
 
     /* Revoke the messages of which the source knows a later edit than the decider. The merge has not taken their new
-     * text, so they also go to `replaced`, which channels.c reports as lost. */
+     * text, so they also go to `revoked_by_edit`, which channels.c reports as lost. */
     for (uint32_t i = 0; in_source != NULL && i < in_source->edits_count; i++) {
         uint64_t seq = in_source->edits[i].seq;
-        if (listed_has_message(channel, seq) && in_source->edits[i].log_index > listed_last_edit(channel, seq)) {
+        if (listed_has_message(channel, seq) && in_source->edits[i].log_index > listed_last_edit_index(channel, seq)) {
             ranges_add(&merged->revoked, seq, seq);
-            ranges_add(&merged->replaced, seq, seq);
+            ranges_add(&merged->revoked_by_edit, seq, seq);
         }
     }
 }
@@ -205,7 +205,7 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
 /* Copies one of the decider's slot values (small rows about the whole slot) to the new slot, and keeps in merge->state
  * what the merge needs of it. Two groups are not copied. MEMBERS and *_EVERYWHERE are about the nodes of the old
  * cluster. STATE, SEQ_BASE and FLOOR change in the merge, so msg_merge_end writes them. */
-static enum err take_slot_value(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+static enum err restore_slot_value(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     uint32_t slot = merge->options.slot;
     uint64_t key = row->decoded.number;
@@ -242,11 +242,11 @@ static enum err take_slot_value(struct msg_merge *merge, const struct backup_row
 
 /* Copies a row of the decider's catalog, except the proofs of what the old cluster's nodes have applied and purged.
  * Channel rows are written at the end, by channels.c. */
-static enum err take_decider_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+static enum err copy_decider_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     assert(!merge->decider->is_complete); /* what exists does not change once messages are written */
     if (row->decoded.family == STORE_SLOTS)
-        return take_slot_value(merge, row, why);
+        return restore_slot_value(merge, row, why);
 
     bool is_about_nodes = row->decoded.family == STORE_USERS && row->decoded.kind == STORE_USERS_PROOF;
     if (row->decoded.family != STORE_CHANNELS && !is_about_nodes)
@@ -259,13 +259,13 @@ static enum err take_decider_row(struct msg_merge *merge, const struct backup_ro
 /* Decides whether to copy a dedup row from an older source. A differential backup leaves out the old dedup rows of
  * messages that were neither deleted nor edited, so exactly these are needed. "Old" means up to the log index
  * merge->complete_after: the newer sources cover what came later. */
-static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+static enum err copy_dedup_row_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
     const struct listed_channel *channel = catalog_find(merge->decider, decoded->channel);
     struct row_dedup stored;
     bool is_unchanged = channel != NULL && listed_has_message(channel, decoded->dedup.seq) &&
-                        listed_last_edit(channel, decoded->dedup.seq) == 0;
+                        listed_last_edit_index(channel, decoded->dedup.seq) == 0;
     if (decoded->dedup.log_index > merge->complete_after || !is_unchanged)
         return OK;
 
@@ -294,7 +294,7 @@ static bool is_same_channel_in_decider(struct msg_merge *merge, struct channel n
 
 /* Decides whether to copy a delete record (the row that documents one delete) from an older source. A differential
  * backup leaves out old records, so the new slot must get them from here, unless they have expired. */
-static enum err take_delete_record(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+static enum err copy_delete_record_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
     /* Newer sources have supplied all records after the log index complete_after. */
@@ -318,7 +318,7 @@ static enum err take_delete_record(struct msg_merge *merge, const struct backup_
 
 /* Decides whether to copy a job from an older source. A differential backup normally leaves out the ended jobs that
  * have not changed, so the new slot must get them from here. */
-static enum err take_job(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+static enum err copy_job_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct row_delete_job *job = &row->decoded.delete_job;
     const struct floor floor = merge->state.floor;
@@ -351,7 +351,7 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
 /* ---- sources --------------------------------------------------------------------------------------- */
 
 /* Writes what the new slot needs of one row of the current source. catalog_visit calls it for each valid row. */
-static enum err take_row(void *arg, const struct backup_row *row, struct why *why)
+static enum err copy_row_if_needed(void *arg, const struct backup_row *row, struct why *why)
 {
     struct msg_merge *merge = arg;
     enum err err = OK;
@@ -359,15 +359,15 @@ static enum err take_row(void *arg, const struct backup_row *row, struct why *wh
         return OK; /* a row of the index of edited messages, which put_message rebuilds */
 
     if (row->decoded.family == STORE_MESSAGES)
-        err = take_message(merge, row, why);
+        err = copy_message_if_needed(merge, row, why);
     else if (merge->source == merge->decider)
-        err = take_decider_row(merge, row, why);
+        err = copy_decider_row(merge, row, why);
     else if (row->decoded.family == STORE_DEDUP)
-        err = take_dedup_row(merge, row, why);
+        err = copy_dedup_row_if_needed(merge, row, why);
     else if (row->decoded.family == STORE_DELETE_LOG)
-        err = take_delete_record(merge, row, why);
+        err = copy_delete_record_if_needed(merge, row, why);
     else if (row->decoded.family == STORE_USERS && row->decoded.kind == STORE_USERS_JOB)
-        err = take_job(merge, row, why);
+        err = copy_job_if_needed(merge, row, why);
     return err == OK ? merge_write_if_full(merge, why) : err;
 }
 
@@ -388,7 +388,7 @@ void msg_merge_begin_source(struct msg_merge *merge, struct backup_scope scope)
 enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why)
 {
     assert(merge->source != NULL);
-    return catalog_visit(merge->source, rows, take_row, merge, why);
+    return catalog_visit(merge->source, rows, copy_row_if_needed, merge, why);
 }
 
 bool msg_merge_has_catalog(const struct msg_merge *merge)
@@ -399,24 +399,24 @@ bool msg_merge_has_catalog(const struct msg_merge *merge)
 /* Ends a source other than the decider: takes over the deletes and edits that only this source knows, notes how far
  * back the slot is now complete, and frees the source's catalog.
  * - is_whole: all rows of the source have arrived, and have passed the final check.
- * - has_catalog: the source is whole, or broke off after its catalog. */
-static void end_older_source(struct msg_merge *merge, bool is_whole, bool has_catalog)
+ * - has_valid_catalog: the source is whole, or broke off after its catalog. */
+static void end_older_source(struct msg_merge *merge, bool is_whole, bool has_valid_catalog)
 {
     const struct backup_scope *scope = &merge->source->scope;
 
     /* revoke_messages treats a channel that is missing from the source as forgotten. So call it only if all channels of
-     * the source have arrived: the source is whole, or its messages have begun. Unlike has_catalog, that includes a
+     * the source have arrived: the source is whole, or its messages have begun. Unlike has_valid_catalog, that includes a
      * source that has failed the final check. A channel without existing messages has nothing to revoke. */
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
 
-    /* If dedup rows were copied from older sources, the next source may have the same ones (take_dedup_row). */
+    /* If dedup rows were copied from older sources, the next source may have the same ones (copy_dedup_row_if_needed). */
     merge->may_repeat_dedup_rows = merge->has_supplied_dedup_rows;
 
     /* The slot so far has the rows that changed after the log index complete_after. This source has added those from
      * scope->since to scope->index. If that leaves no gap, the slot is now complete from scope->since on. */
-    if (has_catalog && scope->index >= merge->complete_after)
+    if (has_valid_catalog && scope->index >= merge->complete_after)
         merge->complete_after = MIN(merge->complete_after, scope->since);
     msg_catalog_free(merge->source);
 }
@@ -435,8 +435,8 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_count
     /* What this source has supplied is no longer missing. */
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next) {
         struct merged_channel *merged = merged_of(merge, channel);
-        ranges_subtract(&merged->missing, &merged->found);
-        ranges_done(&merged->found);
+        ranges_subtract(&merged->missing, &merged->newly_supplied);
+        ranges_done(&merged->newly_supplied);
     }
 
     if (merge->source != merge->decider)
@@ -535,9 +535,9 @@ static void free_merged_channels(struct msg_catalog *decider)
         if (channel->merged == NULL)
             continue;
         ranges_done(&channel->merged->missing);
-        ranges_done(&channel->merged->found);
+        ranges_done(&channel->merged->newly_supplied);
         ranges_done(&channel->merged->revoked);
-        ranges_done(&channel->merged->replaced);
+        ranges_done(&channel->merged->revoked_by_edit);
     }
 }
 

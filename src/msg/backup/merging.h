@@ -13,12 +13,12 @@
 /* What a merge has written of a channel of the deciding source. */
 struct merged_channel {
     struct message_sum written;
-    struct ranges missing; /* the seqs of existing messages that no earlier source has supplied */
-    struct ranges found;   /* those of them that the current source has supplied */
+    struct ranges missing;        /* the seqs of existing messages that no earlier source has supplied */
+    struct ranges newly_supplied; /* those of them that the current source has supplied */
     /* The seqs of existing messages that another source knows as deleted or edited, and of these the edited ones. See
      * revoke_messages. */
-    struct ranges revoked, replaced;
-    bool has_returned; /* an undo has written messages into its deleted ranges */
+    struct ranges revoked, revoked_by_edit;
+    bool has_undeleted_messages; /* an undo has written messages into its deleted ranges */
 };
 
 struct msg_merge {

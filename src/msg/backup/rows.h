@@ -77,7 +77,7 @@ struct listed_channel {
     } *edits; /* the last edit of each edited message, by seq */
     uint32_t edits_count, edits_capacity;
     struct message_sum existing;   /* the messages that the channel has, computed from the rows above */
-    struct message_sum included;   /* those that the source has given so far */
+    struct message_sum received;   /* those that the source has given so far */
     struct merged_channel *merged; /* borrowed; what a merge has written of it (merging.h) */
 };
 
@@ -87,11 +87,12 @@ struct msg_catalog {
     bool is_complete; /* the messages have begun */
     struct backup_counts counts;
     struct listed_channel *channels;
-    struct listed_channel *found; /* the last result of catalog_find */
-    struct map *by_name;          /* owned; name_key_of -> struct listed_channel */
-    struct arena arena;           /* owned; the channels and their edits */
-    uint8_t rank;                 /* of the family of the last row */
-    struct buf key, ranges;       /* owned. key: of the last row. ranges: memory for a decoded delete record */
+    struct listed_channel *last_found; /* the last result of catalog_find */
+    struct map *by_name;               /* owned; name_key_of -> struct listed_channel */
+    struct arena arena;                /* owned; the channels and their edits */
+    uint8_t last_family_rank;          /* where the family of the last row comes in the order of families */
+    struct buf last_key;               /* owned; the key of the last row */
+    struct buf decode_memory;          /* owned; for the ranges of a decoded delete record */
 };
 
 typedef enum err row_visitor(void *arg, const struct backup_row *row, struct why *why);
@@ -108,7 +109,7 @@ struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct c
 /* Whether the channel has a message with this seq that is not deleted. */
 bool listed_has_message(const struct listed_channel *channel, uint64_t seq);
 /* Returns the log index of the last edit of a message; 0: none. */
-uint64_t listed_last_edit(const struct listed_channel *channel, uint64_t seq);
+uint64_t listed_last_edit_index(const struct listed_channel *channel, uint64_t seq);
 
 static inline void message_sum_add(struct message_sum *sum, struct hash128 hash)
 {

@@ -70,7 +70,7 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
      * still has its names. A slot in which the job has ended has removed them. */
     if (is_new || (has_whole_selection(row) && !has_whole_selection(&job->row))) {
         job->row = *row;
-        job_keep(&spread->arena, &job->row); /* copies the row's strings */
+        job_copy_strings(&spread->arena, &job->row);
     }
 
     /* A cancellation in any slot applies to all slots, and so does the end of the user's block. */
@@ -88,7 +88,7 @@ static enum err read_jobs(struct store *store, uint32_t slot, struct arena *aren
         if (ret->count == ret->capacity)
             ret->rows = arena_grow(arena, ret->rows, ret->count, &ret->capacity, sizeof(*ret->rows));
         ret->rows[ret->count] = *store_iter_delete_job(iter);
-        job_keep(arena, &ret->rows[ret->count++]); /* copies the row's strings, which the iterator owns */
+        job_copy_strings(arena, &ret->rows[ret->count++]); /* the iterator owns the originals */
     }
 
     enum err err = store_iter_done(iter);

@@ -441,6 +441,6 @@ enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, str
     struct row_applied applied = {.index = end->target.index, .term = end->target.term, .digest = end->digest};
     store_put_applied(batch, sink->slot, &applied);
     remove_install_values(sink, batch);
-    slot_forget(sink->msg, sink->slot); /* the caches in memory still describe the slot before the install */
+    slot_uncache(sink->msg, sink->slot); /* the caches in memory still describe the slot before the install */
     return OK;
 }

@@ -194,11 +194,11 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
     assert(options->marker.len != 0);
 
     /* The sink changes rows without updating the caches of the code that applies log entries. So write that code's
-     * pending changes, and remove the slot from its caches (slot_forget). */
+     * pending changes, and remove the slot from its caches (slot_uncache). */
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
-    slot_forget(msg, options->slot);
+    slot_uncache(msg, options->slot);
 
     struct msg_sink *sink = sink_new(msg, options->slot);
     if (options->kind == MSG_INSTALL_DELTA) {
@@ -238,7 +238,7 @@ enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct st
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
-    slot_forget(msg, slot);
+    slot_uncache(msg, slot);
 
     store_remove_slot_state(batch, slot);
     store_put_applied(batch, slot, &nothing_applied);

@@ -324,7 +324,7 @@ static void add_job_if_listed(struct job_page_search *listing, struct row_delete
     listing->examined_count++;
     listing->ret->last = place;
     if (is_listed(listing, &row)) {
-        job_keep(listing->source.arena, &row);
+        job_copy_strings(listing->source.arena, &row);
         add_item(listing, &row);
     }
 }
