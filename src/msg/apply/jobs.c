@@ -133,7 +133,8 @@ enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_
     struct job_rows expired;
     enum err err = search_index(&search, &expired, why);
 
-    /* A job that blocks a user stays as it is. One that waits for the end of a legal hold is renewed (jobs_renew). */
+    /* A job that blocks a user does not expire, because its row is what stores the block. A job with awaits_lift must
+     * be repeated after a legal hold is lifted, so it is kept as a reminder. */
     *ret = (struct expired_jobs){0};
     for (uint32_t i = 0; i < expired.count; i++) {
         if (expired.rows[i].blocks)
@@ -249,7 +250,8 @@ static void put_job(struct msg *msg, struct slot *slot, const struct entry *entr
 /* Whether the slot's limits on running jobs, and on their user names, allow one more job with this selection. */
 static bool has_room_for_job(const struct msg *msg, const struct slot *slot, const struct selection *selection)
 {
-    /* A job begins in slot 0 first. The other slots allow more, because a refusal there leaves the job incomplete. */
+    /* Every job runs in all slots, and begins in slot 0 first. A refusal there rejects the job as a whole. A refusal in
+     * another slot would leave it running in only some slots, so the other slots have higher limits. */
     uint64_t factor = slot->id == 0 ? 1 : RUNNING_ELSEWHERE_FACTOR;
     if (slot->running_jobs >= factor * running_jobs_max(msg->slot_count))
         return false;
@@ -272,8 +274,8 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded)
     return has_several_users;
 }
 
-/* Applies BEGIN. Returns when the job began, or is_busy if there is no room for another job. `with_same_id` has the stored job
- * with the command's id, if there is one. The command is then a repetition, and changes nothing. */
+/* Applies BEGIN. Returns when the job began, or is_busy if there is no room for another job. `with_same_id` has the
+ * stored job with the command's id, if there is one. The command is then a repetition, and changes nothing. */
 static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                                        const struct job_rows *with_same_id)
 {
@@ -374,8 +376,8 @@ static enum err record_selected_channels(struct job_source source, struct row_de
     uint32_t slot_count = store_identity(source.store)->slot_count;
 
     /* Every slot runs the job, but a channel id belongs to only one of them. In the other slots the job selects
-     * nothing. There it also drops foreign_consumers, the list of the change feed's readers that follow none of its
-     * channels. */
+     * nothing, so their rows keep nothing about its channels. That includes foreign_consumers, which lists the readers
+     * of the change feed that do not follow these channels. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;
@@ -456,9 +458,11 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
  * row->state must already say how the job ends. */
 static enum err record_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
-    /* Only the purge after an erasure of users needs the list. But a job that is no erasure may remove its users' rows,
-     * while their deleted bytes are still in the files. A later erasure can no longer find these channels by the rows,
-     * so its purge takes them from this list. */
+    /* Two kinds of jobs that select users need the list (job_concerns_erasures):
+     * - An erasure, for its own purge.
+     * - An ordinary job that removes its user rows. Suppose that it deletes Ann's messages, and Ann is erased later,
+     *   while their bytes are still in the files. Her user rows are gone, so only this list has the channels to
+     *   purge. */
     if (!job_has_users(row) || !job_concerns_erasures(row))
         return OK;
 
@@ -520,14 +524,14 @@ static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *
                                    (struct row_purge_marker){entry->index, entry->command->time_ms});
     }
 
-    /* END and END_HELD carry the final counts of the job. */
     row->ended_index = entry->index;
     row->ended_ms = entry->command->time_ms;
+    /* END and END_HELD carry the job's results. last_index is the log index of its last delete. */
     row->deletes = command->deletes;
     row->messages = command->messages;
     row->last_index = command->last_index;
     row->held_messages = command->held_messages;
-    row->awaits_lift = row->state == DELETE_JOB_HELD;
+    row->awaits_lift = row->state == DELETE_JOB_HELD; /* to be repeated after the legal hold is lifted */
     remove_running(msg, slot, row);
     return OK;
 }
@@ -565,9 +569,10 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold_names(&row);
 
-    /* An erasure that has ended needs an immediate purge, even if it has deleted nothing here: messages that were
-     * deleted earlier may still be in the files. Each later change of its row requests a purge too, because the row
-     * cannot expire until one has run. */
+    /* Setting the slot's erase_index requests an immediate purge of all deletes up to this entry. An erasure that has
+     * ended needs one even if it has deleted nothing here: messages that were deleted earlier may still be in the
+     * files. A later change, such as UNBLOCK, requests one too, because a job's row can expire only if a purge has run
+     * since its last change. */
     if (row.state != DELETE_JOB_RUNNING && row.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
@@ -583,7 +588,8 @@ struct command_targets {
     struct bytes unblocked_user; /* the user whose last block it lifts; empty: none */
 };
 
-/* Reads the jobs that a command concerns, and finds the user whom it unblocks. */
+/* Reads the jobs that a command acts on: for UNBLOCK, all that block its user; for any other step, the job with its id,
+ * if that exists. Also finds the user who will no longer be blocked after the command, if there is one. */
 static enum err read_command_targets(struct job_source source, const struct command_delete_job *command,
                                      struct command_targets *ret, struct why *why)
 {
@@ -604,7 +610,7 @@ static enum err read_command_targets(struct job_source source, const struct comm
     struct bytes user = ret->jobs.rows[0].selection.from_uid;
     struct job_rows blocking;
     err = jobs_find(source, jobs_blocking(user), &blocking, why);
-    if (blocking.count == 1)
+    if (blocking.count == 1) /* only the job that is being cancelled */
         ret->unblocked_user = user;
     return err;
 }
@@ -637,8 +643,8 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
 
-    /* The command may have ended a job and removed its user rows, so clear their caches. The removals are only in
-     * the open batch so far. users_uncached_batch_no makes the next lookup of a user row write that batch first. */
+    /* The command may have ended a job and removed its user rows, so clear their caches. The store still has these rows
+     * until the open batch is written. Setting users_uncached_batch_no makes user_look_up write it before reading. */
     users_clear_caches(msg);
     msg->users_uncached_batch_no = msg->batch_no;
     return OK;
@@ -684,8 +690,9 @@ struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struc
 
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry)
 {
-    /* awaits_lift means that the job will be renewed next time too. It stays set while the slot has any hold at all: an
-     * ended job no longer has its channel names, so it is unknown which hold concerns it. */
+    /* A job with awaits_lift will be renewed again when it next expires. An ended job may have lost its channel names,
+     * so it is unknown which legal hold has stopped it. The flag therefore stays set until the slot has no hold at
+     * all. */
     for (uint32_t i = 0; i < jobs->count; i++) {
         struct row_delete_job row = jobs->rows[i];
         row.awaits_lift = slot->rules.holds.count > 0;
@@ -710,7 +717,7 @@ static const struct row_delete_job *find_by_id(const struct job_rows *jobs, stru
 void jobs_count_record(struct msg *msg, const struct job_rows *running, const struct row_delete_record *record,
                        struct map *changed_jobs)
 {
-    /* The jobs are in the order in which they began, and most records are older than all of them. */
+    /* A shortcut for most records: one that is older than the oldest running job, rows[0], belongs to none of them. */
     if (running->count == 0 || record->log_index < running->rows[0].log_index)
         return;
     if (record->trace.is_last) /* it records the removal of an empty channel, not of messages */

@@ -200,10 +200,11 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }
 
-/* Returns whether the command names a channel that does not exist, so that a purge is needed. The channel may
- * have been forgotten, and then its name must not stay in the log.
+/* Returns whether the command names a channel that does not exist. The channel may have been forgotten, so the caller
+ * then requests a purge to get the name out of the Raft log. Returns false for commands that request their own purges.
  *
- * Call it right after the command is applied. The heads of its channels are then cached, if the channels exist. */
+ * Call it right after the command is applied. Applying has cached the heads of the command's channels, so head_is_known
+ * tells whether they exist. */
 static bool names_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
 {
     switch ((enum command_kind)command->kind) {
@@ -212,7 +213,8 @@ static bool names_absent_channel(const struct msg *msg, const struct slot *slot,
     case COMMAND_SET_RETENTION:
         return !head_is_known(msg, slot, command->set_retention.channel);
     case COMMAND_FORGET:
-        /* A large channel takes several FORGET commands. Each drops the head from the cache, and so gets a purge. */
+        /* FORGET drops the head from the cache even if a large channel needs further FORGET commands. Such a partly
+         * removed channel counts as absent too. */
         return !head_is_known(msg, slot, command->forget.channel);
     case COMMAND_DROP_TTLS:
         for (uint32_t i = 0; i < command->drop_ttls.count; i++)
@@ -250,7 +252,8 @@ static void request_purge_if_channel_absent(struct msg *msg, const struct slot *
                                (struct row_purge_marker){entry->index, command->time_ms});
 }
 
-/* Applies an entry whose command is decoded. *ret_result is as in msg_apply. */
+/* Runs the entry's command, and advances the slot's applied index. On success, *ret_result gets the command's result,
+ * which the caller must free. ret_result may be NULL. */
 static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *entry, struct msg_result **ret_result,
                               struct why *why)
 {

@@ -34,8 +34,8 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
 
     /* A floor has two log indexes: `requested` for the deletes that clients have requested, and `index` for all other
-     * records. Each rises past one range of records (floor_passed_range). Stepping through the records is enough to load them
-     * and to find damage. */
+     * records. Each rises past one range of records (floor_passed_range). Stepping through the records is enough to
+     * load them and to find damage. */
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_passed_range(state.floor, floor, part);
         struct store_iter *iter = store_iter_delete_log(reader->store, reader->snapshot, slot, /* channel: all */ NULL,
@@ -99,7 +99,8 @@ static enum err check_command(struct msg *reader, uint32_t slot_id, const struct
 /* Makes *ret a reader on a new snapshot of msg's store. End it with reader_close. */
 static void reader_open(struct msg *ret, const struct msg *msg)
 {
-    /* batch_no must not be 0, or each newly loaded head would count as changed by the open batch. */
+    /* A head counts as having unwritten changes if its batch_no equals that of the struct msg. A newly loaded head has
+     * 0, so the reader needs another number. */
     *ret = (struct msg){
         .store = msg->store, .snapshot = store_snapshot_new(msg->store), .blocks = msg->blocks, .batch_no = 1};
     heads_init(ret);
@@ -141,9 +142,9 @@ static enum err preload_message_rows(struct msg *reader, struct slot *slot, cons
 {
     const struct command_part *part = &append->parts[missing.part];
 
-    /* The lookups need the channel's head. If the apply thread has it cached already (has_head), there is no point in
-     * loading it, and a dummy takes its place. The dummy describes an existing channel with deleted messages, because
-     * that is the case in which the lookups read the most. */
+    /* The lookups need the channel's head. If the apply thread has it cached (has_head), its rows need no preloading.
+     * But this reader has its own cache of heads, so it uses a dummy instead. The dummy claims that the channel exists,
+     * has used all seqs, and has deleted messages, so that the lookups do not skip reads as unnecessary. */
     struct head dummy = {.slot = slot->id,
                          .channel = part->channel,
                          .exists = true,
@@ -166,7 +167,8 @@ static enum err preload_message_rows(struct msg *reader, struct slot *slot, cons
     return append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why);
 }
 
-/* Reads the rows that slot_open needs after slot_read_state. */
+/* Loads into the store's cache what slot_open reads besides the slot's state: the applied index, the retention rules,
+ * and the delete jobs. The values are discarded. */
 static enum err preload_rest_of_slot(struct msg *reader, uint32_t slot, struct why *why)
 {
     enum err err = store_get_applied(reader->store, reader->snapshot, slot, &(struct row_applied){0});

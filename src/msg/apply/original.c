@@ -56,12 +56,14 @@ enum err original_check_time(const struct command_original *original, uint64_t l
 
 bool original_is_new(const struct command_original *original, const struct dedup_hit *hit)
 {
-    /* With only an import position, another payload under the same client_msg_no is another message. */
+    /* Without an original seq, it is a second message only if it is imported (it has an import position), and its
+     * payload differs from that of the first. */
     if (original->seq == 0)
         return original->import_position.count != 0 && hit->has_other_payload;
 
-    /* A message with a new original seq is new: its source has used the client_msg_no twice. But if the first message
-     * is deleted or edited, only a later timestamp shows that this is not the old text again. */
+    /* The caller has already checked that the channel has not used the original seq. So this is a second message. But
+     * if the first one was deleted or edited, this could be its removed text under another seq. Accept it then only if
+     * it has a later timestamp. */
     if (hit->deleted || hit->edited)
         return original->timestamp_ms > hit->row.timestamp_ms;
     return true;
@@ -79,16 +81,18 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
     if (original->import_position.count == 0)
         return false;
 
-    /* Only the first test applies to a message with an original seq. That seq, not its position, says whether it is
-     * new. */
+    /* No import position may be in the future. The other two tests decide whether the message is new. They are only for
+     * messages without an original seq, because original_seq_refuses decides that for the others. */
     if (original->import_position.time_ms > now_ms)
         *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
     else if (original->seq == 0 && is_forgotten)
-        /* A forgotten channel has lost its import position, so the message could be a deleted one. */
+        /* A forgotten channel has lost its import position, so the message could be a deleted one. The message has no
+         * seq of its own to report, so the refusal names the first seq of the forgotten channel. */
         *ret = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = 1};
     else if (original->seq == 0 && !import_position_is_after(original->import_position, head->row.import_position))
-        /* The message was imported before. It may have been deleted or edited since, and then this command has put the
-         * old text into the Raft log again. So report it as edited, for which the caller has the log cleaned. */
+        /* The message was imported before. Without a seq, it is unknown whether it was deleted or edited since. If it
+         * was, this command may have put the removed text into the Raft log again. So set `edited` to be safe: that
+         * flag makes append_apply request a purge, which removes the text from the log. */
         *ret = (struct msg_append_result){.duplicate = true, .edited = true};
     return ret->err != OK || ret->duplicate;
 }
@@ -96,6 +100,8 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
 bool original_must_be_withheld(const struct slot *slot, const struct head *head, uint64_t seq_base,
                                const struct command_original *original, const struct original_found *found)
 {
+    /* With an original seq, original_look_up has found out what has become of the message here. With only an import
+     * position, that is unknown, so withhold every message that may have been imported before. */
     if (original->seq != 0)
         return found->result.deleted || found->result.edited;
     if (original->import_position.count == 0)
@@ -118,13 +124,17 @@ static enum err read_deleted_range(struct msg *msg, const struct head *head, uin
     return OK;
 }
 
-/* Sets ret->tail to the deleted range that a hole would extend. Also sets ret->result if the hole is refused, because
- * one of its seqs has a message, or if it is a duplicate, because all its seqs are deleted already. */
+/* Compares an imported hole (the seqs hole->seq to hole->end_seq) with the channel. *ret must be zero.
+ * - If one of these seqs has a message, ret->result refuses the hole, and names the first such seq.
+ * - If all are deleted already, ret->result reports a duplicate.
+ * - Otherwise ret->result stays zero. ret->tail is then the deleted range at the channel's end, which the caller will
+ *   extend with the hole, or zero if there is none. */
 static enum err look_up_hole(struct msg *msg, const struct head *head, const struct command_original *hole,
                              struct original_found *ret, struct why *why)
 {
-    /* The hole is new: find the deleted range at the channel's end. Each delete writes the channel row. So if the last
-     * message is newer than that row, it is not deleted, and there is no such range. */
+    /* The hole begins after the channel's last seq, so only ret->tail is needed. row.last_seq is the last seq as of the
+     * latest write of the channel row, and every delete writes that row. If a message was appended since, it cannot be
+     * deleted, so the channel does not end with a deleted range. */
     if (hole->seq > head->last_seq) {
         if (head->row.last_seq < head->last_seq)
             return OK;
@@ -135,6 +145,7 @@ static enum err look_up_hole(struct msg *msg, const struct head *head, const str
      * deleted, the hole 6-8 is a duplicate. The hole 6-12 extends that range if 8 is the last seq, and is otherwise
      * refused because of the message 9. */
     enum err err = read_deleted_range(msg, head, hole->seq, &ret->tail, why);
+    /* tail.end is 0 if hole->seq is not deleted. That seq is then itself the first one with a message. */
     if (ret->tail.end < MIN(hole->end_seq, head->last_seq))
         ret->result = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = MAX(hole->seq, ret->tail.end + 1)};
     else if (hole->end_seq <= head->last_seq)
@@ -202,21 +213,24 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
     return OK;
 }
 
-/* Checks an imported message that has only an original time. append.c refuses such a message in any case if it is older
- * than the channel's last one. If it may also be a copy of a message that was deleted or edited here, this puts that
- * refusal into *ret, with `deleted` set to say so. Otherwise *ret stays zero. */
+/* Checks an imported message that has an original time, but no seq or import position. Refuses it in *ret, which must
+ * be zero, if both of these hold:
+ * - It may be a copy of a message that was deleted or edited here.
+ * - It is older than the channel's last message (ERR_TIMESTAMP_TOO_EARLY).
+ * append.c would refuse it for the second reason alone. This function adds ret->deleted, to report the first. */
 static void refuse_if_old_copy(const struct head *head, const struct command_original *original,
                                struct msg_append_result *ret)
 {
     const struct row_channel *row = &head->row;
     if (row->deleted_count == 0 && row->edited_count == 0)
         return;
-    /* Each delete and edit stores the channel's last timestamp in the channel row, so none has hit a later message.
-     * That says nothing about skipped seqs, whose history is unknown. */
+    /* Every delete and edit writes the channel row, with the time of the channel's last message at that moment. So a
+     * message with a later time was neither deleted nor edited. That is not certain if the channel has skipped seqs:
+     * they may once have had messages of any time. */
     if (original->timestamp_ms > row->last_timestamp_ms && row->skipped.len == 0)
         return;
 
-    if (original_check_time(original, head->last_timestamp_ms, /* now_ms */ UINT64_MAX, ret) != OK)
+    if (original_check_time(original, head->last_timestamp_ms, /* now_ms: no limit */ UINT64_MAX, ret) != OK)
         ret->deleted = true;
 }
 
@@ -274,8 +288,9 @@ bool original_seq_refuses(const struct command_original *original, const struct 
     if (found->result.err != OK && refusal->err == OK)
         *refusal = found->result;
 
-    /* result.seq is not 0 if original_look_up has found a duplicate or a conflict. Otherwise the seq is new, and the
-     * message shares the first refusal among the command's messages for this channel, if there was one. */
+    /* A result with seq 0 is empty: every duplicate or refusal here names a seq. The message gets its own result if it
+     * has one. Otherwise it gets the refusal of an earlier message. If that is empty too, the message is not
+     * refused. */
     *ret = found->result.seq != 0 ? found->result : *refusal;
     return ret->seq != 0;
 }

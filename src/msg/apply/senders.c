@@ -63,9 +63,10 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 
 enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
 {
-    /* The command FORGET removes an empty channel in steps. If it has begun here, the channel's delete records up to
-     * record_index have lost its name, and the search in (1) would miss them. So remove no row while the delete log
-     * can still have them. It has no records up to floor.requested, some up to floor.index, and all above that. */
+    /* The command FORGET removes an empty channel in steps. If it has begun here, it has taken the channel's name out
+     * of the delete records up to the log index forgotten.record_index (otherwise 0). The search by name in (1) would
+     * miss these records. So remove no user row until they have certainly left the delete log, which has no records at
+     * or below floor.requested. */
     *ret = 0;
     if (rows.row->forgotten.record_index > state->floor.requested)
         return OK;
@@ -77,9 +78,9 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
     uint64_t removable_index = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
-    /* (2) All nodes have purged the deletes up to the log index proven.purged, so rows that became idle by then are
-     * safe. That limit is not needed once it has reached the floor: every delete that has left the delete log is then
-     * purged. */
+    /* (2) The deletes before removable_index have left the delete log, so they are all at or below floor.index. All
+     * nodes have purged the deletes up to proven.purged. If that is below floor.index, the deletes in between may not
+     * be purged yet, so only rows that became idle up to proven.purged qualify. */
     if (state->proven.purged < state->floor.index)
         removable_index = MIN(removable_index, state->proven.purged);
 
@@ -115,8 +116,8 @@ static enum err read_user_rows(struct msg *msg, uint32_t slot, const struct comm
     return OK;
 }
 
-/* Sets may_have_new_message for each sender of the plan who has written after through_seq, the last seq that the leader has
- * read. If these messages are too many to read, sets it for all senders. */
+/* Sets may_have_new_message for each sender of the plan who has written after through_seq, the last seq that the leader
+ * has read. If these messages are too many to read, sets it for all senders. */
 static enum err find_recent_senders(struct msg *msg, const struct head *head, uint64_t through_seq,
                                     struct drop_plan *plan, const struct map *by_name)
 {
@@ -206,7 +207,6 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
 {
     const struct command_drop_senders *command = &entry->command->drop_senders;
 
-    /* Read the rows of the listed users into `plan`. It stays empty if, for example, the channel is gone. */
     struct drop_plan plan;
     enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err == OK)
@@ -214,7 +214,8 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
     if (err != OK)
         return err;
 
-    /* Mark or remove each row. may_name_user_without_row notes whether the command lists a user for whom no row was found. */
+    /* The plan is empty if, for example, the channel is gone. No user row was read then, so assume that the listed
+     * users have none. */
     bool has_removed = false, may_name_user_without_row = plan.count == 0;
     for (uint32_t i = 0; i < plan.count; i++) {
         const struct sender_row *sender = &plan.senders[i];

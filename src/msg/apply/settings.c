@@ -70,7 +70,8 @@ static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
 struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index)
 {
     uint64_t floor_index = MIN(command->floor, index); /* later records do not exist yet */
-    /* The command can keep the records of requested deletes from a log index on. Neither floor ever goes back. */
+    /* If keeps_from is not 0, the records of requested deletes must stay from that log index on, so their floor stops
+     * just below it. Neither floor ever goes back. */
     uint64_t requested_index = command->keeps_from == 0 ? floor_index : MIN(floor_index, command->keeps_from - 1);
     return (struct floor){MAX(old.index, floor_index), MAX(old.requested, requested_index), old.kept_count};
 }
@@ -151,8 +152,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     }
 
     /* Remove the old proofs, and then update the jobs: remove the expired ones, renew those that a legal hold kept from
-     * finishing, and store the saved counts. The jobs come last, when nothing can fail any more, because their changes
-     * to the digest cannot be taken back. */
+     * finishing, and store the saved counts. The jobs come last, when nothing can fail any more: writing a job changes
+     * the slot's digest at once, and entry_discard takes back only the open batch. */
     struct hash128 proofs_hash = {0};
     if (err == OK)
         err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs_hash, /* why */ NULL);
@@ -171,7 +172,7 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 
     slot_digest_sub(slot, removed_hash);
     put_floor(msg, slot, floor);
-    assert_in_tests(*removed_count + floor.kept_count <= slot->state.delete_records); /* it counts both */
+    assert_in_tests(*removed_count + floor.kept_count <= slot->state.delete_records);
     slot->state.delete_records -= *removed_count;
     slot->state_changed = true;
     return OK;
@@ -201,7 +202,8 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     if (err != OK)
         return err;
 
-    /* Removing the limits of a channel that does not exist must not create it. */
+    /* A limit of 0 means none. Removing the limits of a channel that does not exist must not create it. Setting a limit
+     * does create it, in head_put_row. */
     bool has_limits = set->max_age_ms != 0 || set->max_messages != 0 || set->max_bytes != 0;
     if (!head->exists && !has_limits)
         return OK;
@@ -220,7 +222,7 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     head->row.retention = has_limits ? bytes_of(head->retention, MSG_RETENTION_BYTES) : BYTES_NONE;
     head_put_row(msg, slot, head, entry->index);
     if (has_limits)
-        expiry_request_check(msg, slot->id, head->channel);
+        expiry_request_check(msg, slot->id, head->channel); /* its messages may exceed the new limits already */
     return OK;
 }
 

@@ -173,8 +173,8 @@ struct msg {
     struct map *known_users; /* owned; hash of (channel, user) -> its recently read or written user row; NULL: none */
     struct known_user *last_known;    /* the newest of known_users, which form a list; in users_arena */
     struct arena users_arena;         /* owned */
-    uint64_t users_written_batch_no;  /* batch_no at the last write of a user row */
-    uint64_t users_uncached_batch_no; /* batch_no at the last change of user rows that known_users lacks */
+    uint64_t users_written_batch_no;  /* the last batch in which an append wrote a user row */
+    uint64_t users_uncached_batch_no; /* the last batch that may have changed user rows without caching them */
     /* The channel and the user that this entry has handled last. Their user row needs no further change in this entry.
      * handled_head NULL: there is no such pair. */
     const struct head *handled_head;
@@ -351,7 +351,8 @@ bool original_must_be_withheld(const struct slot *slot, const struct head *head,
                                const struct command_original *original, const struct original_found *found);
 /* Returns a hole that covers only the channel's next seq. */
 struct command_original original_hole_at_next_seq(const struct head *head, uint64_t seq_base, uint64_t timestamp_ms);
-/* Checks that an original timestamp is between last_ms and now_ms. *ret must be zero, and is set only on an error. */
+/* Checks that an original timestamp is between last_ms, the earliest allowed time, and now_ms. A timestamp of 0 means
+ * none, and passes. *ret must be zero. On an error, it gets the error and the limit that was violated. */
 enum err original_check_time(const struct command_original *original, uint64_t last_ms, uint64_t now_ms,
                              struct msg_append_result *ret);
 
@@ -452,8 +453,8 @@ bool floor_removes(struct floor floor, const struct row_delete_record *record);
 /* Returns the log index after which a scan for the delete records above `index` should begin. It is higher than `index`
  * if the floor shows that the records in between are gone. A scan would step over a tombstone for each of them. */
 uint64_t floor_skip_removed(struct floor floor, uint64_t index);
-/* Raising the floor from `old` to `raised` removes delete records from two ranges of log indexes. floor_passed_range returns
- * one of them, which can be empty. For example, if `requested` rises from 10 to 20, and `index` from 50 to 60:
+/* Raising the floor from `old` to `raised` removes delete records from two ranges of log indexes. floor_passed_range
+ * returns one of them, which can be empty. For example, if `requested` rises from 10 to 20, and `index` from 50 to 60:
  * - Part 0 (FLOOR_PART_KEPT) is 11 to 20. Only records of requested deletes are left there.
  * - Part 1 is 51 to 60. It still has records of all kinds. */
 enum { FLOOR_PART_KEPT = 0, FLOOR_PARTS = 2 };

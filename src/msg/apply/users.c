@@ -156,7 +156,8 @@ void users_trim_cache(struct msg *msg)
     if (msg->known_users == NULL || batch_has_user_rows)
         return;
 
-    /* The store has all known rows. Keep only the hashes of those that a message need not write again. */
+    /* The store has all known rows, so the cache can go. The filter remembers the pairs whose row exists. It must not
+     * get an idle row, because the user's next message has to read that row and clear its mark. */
     for (const struct known_user *at = msg->last_known; at != NULL; at = at->next)
         if (at->exists && !at->row.is_idle)
             filter_add(msg, at->hash);
@@ -169,8 +170,8 @@ void users_trim_cache(struct msg *msg)
 
 void users_uncache_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
 {
-    /* known_users may have the pair too, and would later put it back into the filter. So empty it first:
-     * users_trim_cache moves its pairs to the filter. */
+    /* known_users may have the pair too, and would later put it back into the filter. So first let users_trim_cache
+     * move all its pairs to the filter. None stays behind, because the caller has written the open batch. */
     users_trim_cache(msg);
     assert(msg->known_users == NULL);
 
@@ -217,7 +218,7 @@ static uint32_t *job_user_counter(const struct msg *msg, struct bytes from_uid)
     return &msg->job_user_counts[hash64_of(from_uid, msg->ids_key) % JOB_USER_HASHES];
 }
 
-/* Returns the log index of the user's latest running job; 0: none. */
+/* Returns the log index at which the newest running job that selects this user began; 0: there is no such job. */
 static uint64_t running_job_index(const struct msg *msg, const struct slot *slot, struct bytes from_uid)
 {
     /* Most senders have no job. The counts tell that without a search. */
@@ -294,8 +295,7 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         return;
     set_just_handled(msg, head, from_uid);
 
-    /* job_begin_index is the log index at which the user's latest running job began, or 0 if there is no such job. */
-    uint64_t job_begin_index = running_job_index(msg, slot, from_uid);
+    uint64_t job_begin_index = running_job_index(msg, slot, from_uid); /* 0: no running job selects the user */
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
     if (known == NULL) {
@@ -307,9 +307,9 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         known = add_known(msg, hash);
     }
 
-    /* Write the row in three cases: it does not exist, it is idle, or it is older than the user's running job. The job
-     * removes such older rows when it ends. A later erasure finds the user's channels by these rows, so it would then
-     * miss the new message. */
+    /* Write the row in three cases: it does not exist, it is idle, or it is older than the user's running job. That job
+     * removes such older rows when it ends, but does not delete this new message. Without a row, later jobs could not
+     * find the message. A *lasting* row is one that no running job will remove. */
     bool has_lasting_row = known->exists && known->row.log_index >= job_begin_index;
     if (has_lasting_row && !known->row.is_idle)
         return;
@@ -373,6 +373,7 @@ void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete
 /* Releases one slot's reference to a list of users. */
 static void drop_users(struct msg *msg, struct interned *users)
 {
+    /* The names were counted once for all slots, so only the last slot subtracts them. */
     if (users->references == 1)
         update_job_user_counts(msg, users->bytes, -1);
     intern_drop(&msg->job_users, users);

@@ -107,7 +107,8 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
     struct row_channel *row = &channel->row;
     uint64_t previous_seq = 0;
 
-    /* Start from an empty channel. */
+    /* Reset all that the row says about messages and deleted ranges. The iterators read `snapshot`, so they do not see
+     * the rows that this function writes. */
     row->totals_at_last = (struct totals){0};
     row->deleted_count = row->deleted_bytes = row->edited_count = row->first_deleted_end = 0;
     row->longest_deleted = (struct range){0};
@@ -192,15 +193,17 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
     const struct ranges *lost = &channel->merged->missing;
     struct ranges skipped = {0};
 
-    /* The old ranges come from a source. Keep only the valid ones: those within the channel's seqs, which end where the
-     * margin starts. */
+    /* The old ranges come from a source, and were not checked. Keep only those within the channel's seqs, which are 1
+     * to margin.start - 1. */
     for (uint32_t i = 0; i < skipped_count(channel->row.skipped); i++) {
         struct range range = skipped_at(channel->row.skipped, i);
         if (range.start >= 1 && range.start <= range.end && range.end < margin.start)
             ranges_add(&skipped, range.start, range.end);
     }
 
-    /* Lost messages that do not fit in the list count as deleted. The margin is added even to a full list. */
+    /* The list is limited to SKIPPED_RANGES_MAX ranges. Every lost seq also lies in a deleted range, so one that does
+     * not fit will look deleted instead of skipped. The margin is added even to a full list. It is empty (start > end)
+     * if the channel has never had a message. */
     for (size_t i = 0; i < lost->count && skipped.count < SKIPPED_RANGES_MAX; i++)
         ranges_add(&skipped, lost->items[i].start, lost->items[i].end);
     bool is_full = skipped.count >= SKIPPED_RANGES_MAX;
@@ -262,9 +265,9 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
                        "directory that has run apart from its cluster",
                        channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data);
 
-    /* Another source may know of deletes and edits that the deciding source lacks. `revoked` has the seqs of these
-     * deletes and edits, and `revoked_by_edit` only those of the edits. A deleted message is not lost, because it should be
-     * gone. An edited message is lost: its old text must not be restored, and the merge has not taken its new text. */
+    /* Correct `missing` for the revoked messages, whose delete or edit only another source knows. A deleted message is
+     * not lost, because it should be gone. An edited message is lost: its old text must not be restored, and the merge
+     * has not copied its new text. So take out all revoked seqs, and then add those of the edits. */
     ranges_subtract(&merged->missing, &merged->revoked);
     ranges_add_all(&merged->missing, merged->revoked_by_edit.items, merged->revoked_by_edit.count);
     if (merged->missing.count > 0)

@@ -256,9 +256,9 @@ static enum err copy_decider_row(struct msg_merge *merge, const struct backup_ro
 
 /* ---- the rows that a differential backup leaves out (read.c) ------------------------------------------ */
 
-/* Decides whether to copy a dedup row from an older source. A differential backup leaves out the old dedup rows of
- * messages that were neither deleted nor edited, so exactly these are needed. "Old" means up to the log index
- * merge->complete_after: the newer sources cover what came later. */
+/* Copies a dedup row from an older source, if a differential backup has left it out. Such a backup leaves out the old
+ * dedup rows of messages that were neither deleted nor edited. "Old" means up to the log index merge->complete_after:
+ * the newer sources cover what came later. */
 static enum err copy_dedup_row_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
@@ -292,8 +292,8 @@ static bool is_same_channel_in_decider(struct msg_merge *merge, struct channel n
     return in_decider != NULL && in_source != NULL && in_decider->row.number == in_source->row.number;
 }
 
-/* Decides whether to copy a delete record (the row that documents one delete) from an older source. A differential
- * backup leaves out old records, so the new slot must get them from here, unless they have expired. */
+/* Copies a delete record (the row that documents one delete) from an older source, if a differential backup has left it
+ * out and it has not expired. */
 static enum err copy_delete_record_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
@@ -316,15 +316,16 @@ static enum err copy_delete_record_if_needed(struct msg_merge *merge, const stru
     return OK;
 }
 
-/* Decides whether to copy a job from an older source. A differential backup normally leaves out the ended jobs that
- * have not changed, so the new slot must get them from here. */
+/* Copies a job from an older source, if a differential backup has left it out and it has not expired. Such a backup
+ * normally leaves out the ended jobs that have not changed. */
 static enum err copy_job_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct row_delete_job *job = &row->decoded.delete_job;
     const struct floor floor = merge->state.floor;
 
-    /* The newer sources cover a job if the decider has all jobs, if the job is unfinished, or if it has changed after
-     * the log index complete_after. Such a job is already copied, or no longer exists. */
+    /* Skip a job that the newer sources would not have left out: it is already copied, or no longer exists. That is so
+     * for every job if the decider leaves out none. Otherwise it is so for a job that is unfinished, or has changed
+     * after the log index complete_after (backup_has_job). */
     if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
     /* An ended job expires when the floor passes its last change, unless it still blocks a user. Jobs use
@@ -339,8 +340,9 @@ static enum err copy_job_if_needed(struct msg_merge *merge, const struct backup_
     if (err != ERR_NOT_FOUND)
         return merge_check_read(merge, err, why); /* OK if the row is there */
 
-    /* Do not restore a block from a source that is older than the floor. The user may have been unblocked since, and
-     * the job that would show this may have expired. Only report that the slot may be incomplete. */
+    /* Do not restore a block from a source that is older than the floor. Suppose that the source was made at log index
+     * 100, the user was unblocked at 120, and the floor is 150. The job has then expired, so the newer sources lack it,
+     * just as if it had never changed. The two cases look the same, so only report that the slot may be incomplete. */
     if (job->blocks && merge->source->scope.index < floor.requested)
         merge->result.lacks_old_records = true;
     else
@@ -398,24 +400,26 @@ bool msg_merge_has_catalog(const struct msg_merge *merge)
 
 /* Ends a source other than the decider: takes over the deletes and edits that only this source knows, notes how far
  * back the slot is now complete, and frees the source's catalog.
- * - is_whole: all rows of the source have arrived, and have passed the final check.
- * - has_valid_catalog: the source is whole, or broke off after its catalog. */
+ * - is_whole: all rows of the source have arrived, and have passed the final check (msg_catalog_end).
+ * - has_valid_catalog: the source is whole, or is truncated only in its messages. False if the check has failed. */
 static void end_older_source(struct msg_merge *merge, bool is_whole, bool has_valid_catalog)
 {
     const struct backup_scope *scope = &merge->source->scope;
 
-    /* revoke_messages treats a channel that is missing from the source as forgotten. So call it only if all channels of
-     * the source have arrived: the source is whole, or its messages have begun. Unlike has_valid_catalog, that includes a
-     * source that has failed the final check. A channel without existing messages has nothing to revoke. */
+    /* revoke_messages treats a channel that is missing from the source as forgotten, so all channels of the source must
+     * have arrived. is_complete shows that, but is only set at the first message; is_whole covers a source without
+     * messages. The deletes of a source count even if it has failed the final check. A channel without existing
+     * messages has nothing to revoke. */
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
 
-    /* If dedup rows were copied from older sources, the next source may have the same ones (copy_dedup_row_if_needed). */
+    /* If dedup rows were copied from older sources, the next source may have the same ones
+     * (copy_dedup_row_if_needed). */
     merge->may_repeat_dedup_rows = merge->has_supplied_dedup_rows;
 
-    /* The slot so far has the rows that changed after the log index complete_after. This source has added those from
-     * scope->since to scope->index. If that leaves no gap, the slot is now complete from scope->since on. */
+    /* The slot so far has the rows that changed after the log index complete_after, say 200. A source with the changes
+     * from 100 (`since`) to 200 (`index`) lowers that to 100. One that ends at 180 leaves a gap, and does not. */
     if (has_valid_catalog && scope->index >= merge->complete_after)
         merge->complete_after = MIN(merge->complete_after, scope->since);
     msg_catalog_free(merge->source);
@@ -443,7 +447,8 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_count
         end_older_source(merge, is_whole, is_whole || broke_off_in_messages);
     merge->source = NULL;
 
-    /* Keep the rows that were taken, even if the check above has failed. A write error is reported first. */
+    /* Write the copied rows even if the check above has failed: they are already in the digest, and no longer count as
+     * missing. An error of the write or the undo takes precedence over that of the check. */
     enum err end_err = merge_write(merge, why);
     if (end_err == OK && merge->undo != NULL)
         end_err = undo_end_source(merge, scope, is_whole, why);

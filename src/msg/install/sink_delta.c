@@ -87,7 +87,8 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
         return OK;
 
     /* A floor has two log indexes: `requested` for the records of deletes that clients have asked for, and `index` for
-     * the other records. Both may have risen, so there are two ranges of the log to clean. floor_passed_range returns them. */
+     * the other records. Both may have risen, so there are two ranges of the log to clean. floor_passed_range returns
+     * them. */
     enum err err = OK;
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
         err = remove_old_records(sink, floor, floor_passed_range(old, floor, part), why);
