@@ -286,8 +286,8 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
 
     /* Absorb each stored deleted range that overlaps or touches *range. */
     bool has_old = deleted_ranges_advance_to(stored, range->start - 1);
-    while (has_old && stored->at.start <= range->end + 1) {
-        const struct row_deleted *old = &stored->at;
+    while (has_old && stored->current.start <= range->end + 1) {
+        const struct row_deleted *old = &stored->current;
         /* A stored range that starts at or before planned_end (3-4 above) is already planned to be replaced. */
         if (old->start > planned_end) {
             /* At the work limit, shorten *range to end with `old`, and leave the rest to a later command. That is
@@ -315,8 +315,8 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
  * only to range.start - 1, because merge_range also needs a deleted range that ends there. */
 static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
 {
-    return deleted_ranges_advance_to(stored, range.start - 1) && stored->at.start <= range.start &&
-           stored->at.end >= range.end;
+    return deleted_ranges_advance_to(stored, range.start - 1) && stored->current.start <= range.start &&
+           stored->current.end >= range.end;
 }
 
 /* Plans the delete of removal->ranges, and writes nothing: fills *removal with the deleted ranges to store, those that
