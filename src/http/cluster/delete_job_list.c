@@ -9,7 +9,7 @@
  * Step 2 asks all slots for their parts of these candidates, and lists those that match the client's filter.
  *
  * Terms:
- * - A place is the sort key of a job. The list goes from high places to low ones, and continues below list->below.
+ * - A place is the sort key of a job. The list goes from high places to low ones, and continues below list->resume_below.
  * - The horizon is the lowest place that a round covers. Below it, a slot may have jobs that it has not sent yet.
  * - A job is held if a legal hold has kept some of its messages, and purged when the deleted bytes have left all files.
  * - A consumer is an outside reader of changes. A job is confirmed when all consumers have processed its deletes.
@@ -39,11 +39,12 @@ struct delete_job_listing {
     struct job_list *list;
     enum msg_jobs_list source; /* which of its lists of jobs each slot takes the candidates from */
     struct consumers consumers;
-    bool has_consumers;                            /* false: slot 0 could not be read */
-    uint32_t rounds, examined_count, listed_count; /* totals for this page: rounds, candidates, and jobs in the reply */
+    bool has_consumers; /* false: slot 0 could not be read */
+    uint32_t rounds_count, examined_count,
+        listed_count; /* totals for this page: rounds, candidates, and jobs in the reply */
 
     /* The state of the current round. The candidates are sorted, highest place first. No job is missing from them
-     * between list->below and `horizon`. Below the horizon, some may be. */
+     * between list->resume_below and `horizon`. Below the horizon, some may be. */
     struct job_candidate candidates[2 * MSG_JOBS_PAGE_MAX];
     uint32_t candidates_count;
     bool has_horizon; /* false: they are complete to the end of the list */
@@ -54,10 +55,10 @@ struct delete_job_listing {
 static void begin_round(struct request *req);
 
 /* Records why the list may lack jobs. Only the first reason is kept. */
-static void note_incomplete(struct request *req, struct delete_job_listing *listing, const char *reason)
+static void mark_list_incomplete(struct request *req, struct delete_job_listing *listing, const char *reason)
 {
-    if (listing->list->unknown == NULL)
-        listing->list->unknown = arena_string(&req->arena, bytes_of_string(reason));
+    if (listing->list->incomplete_reason == NULL)
+        listing->list->incomplete_reason = arena_string(&req->arena, bytes_of_string(reason));
 }
 
 /* ---- step 1: candidates ----------------------------------------------------------------------- */
@@ -69,7 +70,7 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
     struct request *req = listing->reading.req;
     (void)limit; /* add_candidates limits the size of a round */
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
-                              .jobs = {.slot = slot, .list = listing->source, .below = listing->list->below}};
+                              .jobs = {.slot = slot, .list = listing->source, .below = listing->list->resume_below}};
 
     /* A token that is limited to some channels sees only the jobs that it has started. */
     if (!access_is_unlimited(req))
@@ -78,7 +79,7 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
     /* The list of "open" jobs includes those that a consumer has not confirmed yet. To find them, the slot must know
      * how far the consumers are. */
     if (listing->source == MSG_JOBS_OPEN) {
-        ret->jobs.consumers = job_parts_progress(&listing->reading, slot);
+        ret->jobs.consumers = job_parts_consumer_progress(&listing->reading, slot);
         ret->jobs.consumers_count = listing->consumers.count;
     }
 }
@@ -139,7 +140,7 @@ static enum err add_slot_candidates(struct request *req, struct slot_scan *scan,
     struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with its scan */
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
-        note_incomplete(req, listing, call->why.text);
+        mark_list_incomplete(req, listing, call->why.text);
         return OK;
     }
 
@@ -158,7 +159,7 @@ static enum err add_slot_candidates(struct request *req, struct slot_scan *scan,
 /* Returns whether all slots have finished the job, and all consumers that it concerns have confirmed it. */
 static bool is_confirmed(const struct delete_job_listing *listing, const struct job_sum *job)
 {
-    return job_sum_finished(job) == job_all_slots_count(&listing->reading) && job->unconfirmed == 0;
+    return job_sum_finished_count(job) == job_all_slots_count(&listing->reading) && job->unconfirmed_count == 0;
 }
 
 /* Called for each candidate after step 2. `job` sums up its parts from all slots. Adds the job to the page if it
@@ -169,14 +170,14 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
 
     /* Leave out a job whose record has expired, or which the client's token may not see. Also leave it out if its state
      * is unknown, because a slot could not be read. */
-    if (!job_sum_exists(reading, job) || job_sum_is_unknown(reading, job))
+    if (!job_sum_is_visible(reading, job) || job_sum_is_state_unknown(reading, job))
         return;
 
     /* job_list_add applies the filter. For the filter "open", it must know whether the job still waits to be purged or
      * confirmed: is_unsettled. A cancelled job waits for neither. */
     struct job_view view = job_sum_view(reading, job);
     bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
-    view.is_unsettled = view.state != NODE_JOB_CANCELLED && !is_settled;
+    view.awaits_purge_or_confirmation = view.state != NODE_JOB_CANCELLED && !is_settled;
 
     /* If the consumers could not be read, it is unknown whether they have confirmed the job. */
     json_object_set_new(view.details, "confirmed_everywhere",
@@ -190,7 +191,7 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
 static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined_count)
 {
     struct job_list *list = listing->list;
-    listing->rounds++;
+    listing->rounds_count++;
     listing->examined_count += examined_count;
 
     /* Record where the next round, or the client's next page, begins. If the page became full before all candidates
@@ -198,11 +199,11 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
      * had all remaining jobs as candidates. */
     bool has_candidates_left = examined_count < listing->candidates_count;
     list->has_more = has_candidates_left || listing->has_horizon;
-    list->below = has_candidates_left ? listing->candidates[examined_count - 1].place : listing->horizon;
+    list->resume_below = has_candidates_left ? listing->candidates[examined_count - 1].place : listing->horizon;
 
     bool is_page_done = !list->has_more || listing->listed_count == list->limit;
-    bool has_reached_work_limit = listing->rounds == ROUNDS_MAX || listing->examined_count >= EXAMINED_MAX;
-    bool has_failed = list->unknown != NULL; /* a slot could not be read */
+    bool has_reached_work_limit = listing->rounds_count == ROUNDS_MAX || listing->examined_count >= EXAMINED_MAX;
+    bool has_failed = list->incomplete_reason != NULL; /* a slot could not be read */
     if (is_page_done || has_reached_work_limit || has_failed)
         job_list_continue(req, list);
     else
@@ -214,8 +215,8 @@ static void on_parts_read(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
     uint32_t examined_count = 0;
-    if (listing->reading.unread_slots > 0)
-        note_incomplete(req, listing, listing->reading.failed_call.why.text);
+    if (listing->reading.unreadable_slots_count > 0)
+        mark_list_incomplete(req, listing, listing->reading.failed_call.why.text);
 
     while (examined_count < listing->candidates_count && listing->listed_count < listing->list->limit)
         list_job_if_selected(req, listing, &listing->reading.sums[examined_count++]);
@@ -234,13 +235,13 @@ static void on_candidates_found(struct request *req)
     for (uint32_t i = 0; i < listing->candidates_count; i++)
         listing->ids[i] = listing->candidates[i].id;
     listing->reading.ids = listing->ids;
-    listing->reading.count = listing->candidates_count;
+    listing->reading.ids_count = listing->candidates_count;
 
     req->timed_from_ms = clock_mono_ms();
     job_parts_read(req, on_parts_read);
 }
 
-/* Begins a round with step 1: asks all slots, or only slot 0, for candidates below list->below. */
+/* Begins a round with step 1: asks all slots, or only slot 0, for candidates below list->resume_below. */
 static void begin_round(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
@@ -277,7 +278,7 @@ static void on_consumers_read(struct request *req)
     if (listing->has_consumers)
         listing->consumers = answer.consumers;
     else
-        note_incomplete(req, listing, why.text);
+        mark_list_incomplete(req, listing, why.text);
     begin_round(req);
 }
 

@@ -17,7 +17,7 @@
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 
-const struct consumer_progress *job_parts_progress(struct job_reading *reading, uint32_t slot)
+const struct consumer_progress *job_parts_consumer_progress(struct job_reading *reading, uint32_t slot)
 {
     struct request *req = reading->req;
     const struct consumers *consumers = reading->consumers;
@@ -42,33 +42,34 @@ static void build_parts_query(struct slot_scan *scan, uint32_t slot, uint32_t li
     (void)limit;
     *ret = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
-        .jobs = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->ids, .ids_count = reading->count}};
+        .jobs = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->ids, .ids_count = reading->ids_count}};
     /* Given how far each consumer has come, the slot also answers whether its parts are confirmed. */
     if (reading->consumers != NULL) {
-        ret->jobs.consumers = job_parts_progress(reading, slot);
+        ret->jobs.consumers = job_parts_consumer_progress(reading, slot);
         ret->jobs.consumers_count = reading->consumers->count;
     }
 }
 
-uint32_t job_sum_finished(const struct job_sum *job)
+uint32_t job_sum_finished_count(const struct job_sum *job)
 {
-    return job->parts[DELETE_JOB_DONE] + job->parts[DELETE_JOB_HELD];
+    return job->parts_by_state[DELETE_JOB_DONE] + job->parts_by_state[DELETE_JOB_HELD];
 }
 
-uint32_t job_sum_slots(const struct job_sum *job)
+uint32_t job_sum_parts_count(const struct job_sum *job)
 {
-    return job->parts[DELETE_JOB_RUNNING] + job_sum_finished(job) + job->parts[DELETE_JOB_CANCELLED];
+    return job->parts_by_state[DELETE_JOB_RUNNING] + job_sum_finished_count(job) +
+           job->parts_by_state[DELETE_JOB_CANCELLED];
 }
 
 /* A job's selector and other common fields are shown from one of its parts, job->sample. Returns whether `part`, which
  * is not counted in job yet, should become that sample. */
 static bool knows_more_than_sample(const struct job_sum *job, const struct msg_delete_job *part)
 {
-    if (job_sum_slots(job) == 0) /* there is no sample yet */
+    if (job_sum_parts_count(job) == 0) /* there is no sample yet */
         return true;
 
     /* A part drops the selector's user and channel names when it ends, so prefer a running part. */
-    if (part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0)
+    if (part->state == DELETE_JOB_RUNNING && job->parts_by_state[DELETE_JOB_RUNNING] == 0)
         return true;
 
     /* If the job names one channel, the parts in all other slots are marked is_elsewhere. Prefer the part in the
@@ -92,11 +93,11 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
         fields_keep(request_scratch(req), selection_fields(&job->sample.selection));
     }
 
-    job->parts[part->state]++;
+    job->parts_by_state[part->state]++;
     if (delete_job_is_finished(part->state)) {
-        job->unapplied += !part->is_applied_everywhere;
-        job->unpurged += !part->is_purged_everywhere;
-        job->unconfirmed += !part->is_confirmed;
+        job->unapplied_count += !part->is_applied_everywhere;
+        job->unpurged_count += !part->is_purged_everywhere;
+        job->unconfirmed_count += !part->is_confirmed;
     }
     job->has_old_part |= part->is_old;
     job->deletes += part->deletes;
@@ -128,9 +129,9 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
     struct job_reading *reading = (struct job_reading *)scan; /* the scan is its first member */
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
-        if (reading->unread_slots == 0)
+        if (reading->unreadable_slots_count == 0)
             reading->failed_call = *call;
-        reading->unread_slots++;
+        reading->unreadable_slots_count++;
         return OK;
     }
 
@@ -141,7 +142,8 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
 
     /* Match the parts in the answer with reading->ids. Both are in the same order, but the answer omits the jobs that
      * this slot does not have. */
-    for (uint32_t i = 0, next_part = 0; err == OK && i < reading->count && next_part < answer.delete_jobs.count; i++) {
+    for (uint32_t i = 0, next_part = 0; err == OK && i < reading->ids_count && next_part < answer.delete_jobs.count;
+         i++) {
         const struct msg_delete_job *part = &answer.delete_jobs.items[next_part];
         if (!bytes_is_equal(part->job, reading->ids[i]))
             continue;
@@ -160,14 +162,14 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
 void job_parts_read(struct request *req, request_handler *next)
 {
     struct job_reading *reading = req->state;
-    assert(reading->count >= 1 && reading->count <= MSG_JOBS_PAGE_MAX);
+    assert(reading->ids_count >= 1 && reading->ids_count <= MSG_JOBS_PAGE_MAX);
     reading->req = req;
-    reading->unread_slots = 0;
+    reading->unreadable_slots_count = 0;
 
     /* Free the sums of the previous read, with their strings. A request that waits reads its job many times, and
      * must not grow each time. */
     arena_done(request_scratch(req)); /* leaves the arena empty and usable */
-    reading->sums = arena_zero(request_scratch(req), reading->count * sizeof(*reading->sums));
+    reading->sums = arena_zero(request_scratch(req), reading->ids_count * sizeof(*reading->sums));
 
     const struct slot_scan scan = {.end_slot = node_slot_count(http_node(req->http)),
                                    .consistency = NODE_LINEARIZABLE,
@@ -183,7 +185,7 @@ void job_parts_read(struct request *req, request_handler *next)
 
 static bool is_in_all_slots(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job_sum_slots(job) == job_all_slots_count(reading);
+    return job_sum_parts_count(job) == job_all_slots_count(reading);
 }
 
 /* Returns whether the job is so old that slots may have removed their records of it. */
@@ -194,18 +196,19 @@ static bool may_have_expired(const struct job_reading *reading, const struct job
 
 /* A job that some slots lack is normally shown as failed. But each slot removes its record of an old job at a slightly
  * different time. So that such a job does not seem to have failed, it is hidden from the first removal on. */
-bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job)
+bool job_sum_is_visible(const struct job_reading *reading, const struct job_sum *job)
 {
-    if (job_sum_slots(job) == 0)
+    if (job_sum_parts_count(job) == 0)
         return false;
 
-    if (reading->unread_slots > 0 || is_in_all_slots(reading, job)) /* no record is known to be missing */
+    if (reading->unreadable_slots_count > 0 || is_in_all_slots(reading, job)) /* no record is known to be missing */
         return true;
-    if (job->parts[DELETE_JOB_RUNNING] > 0 || job->sample.blocks) /* a running or blocking part does not expire */
+    if (job->parts_by_state[DELETE_JOB_RUNNING] > 0 ||
+        job->sample.blocks) /* a running or blocking part does not expire */
         return true;
 
     /* The missing records of an old job have expired. A held job is still shown, because held parts expire later. */
-    return job->parts[DELETE_JOB_HELD] > 0 || !may_have_expired(reading, job);
+    return job->parts_by_state[DELETE_JOB_HELD] > 0 || !may_have_expired(reading, job);
 }
 
 /* Returns whether the request that began the job may still be running. It begins the job in slot 0 first, so other
@@ -216,22 +219,23 @@ static bool may_be_beginning(const struct job_reading *reading, const struct job
     return node_time_ms(http_node(http)) < job->sample.began_ms + HTTP_TUNED(http, request_timeout_ms);
 }
 
-bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum *job)
+bool job_sum_is_state_unknown(const struct job_reading *reading, const struct job_sum *job)
 {
-    return reading->unread_slots > 0 && job->parts[DELETE_JOB_RUNNING] == 0 && job->unapplied == 0;
+    return reading->unreadable_slots_count > 0 && job->parts_by_state[DELETE_JOB_RUNNING] == 0 &&
+           job->unapplied_count == 0;
 }
 
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job)
 {
-    /* job->parts counts the slots by the state of their part. A slot that could not be read may still be deleting. */
-    if (job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread_slots > 0)
+    /* job->parts_by_state counts the slots by the state of their part. A slot that could not be read may still be deleting. */
+    if (job->parts_by_state[DELETE_JOB_RUNNING] > 0 || reading->unreadable_slots_count > 0)
         return NODE_JOB_RUNNING;
-    if (job->parts[DELETE_JOB_CANCELLED] > 0)
+    if (job->parts_by_state[DELETE_JOB_CANCELLED] > 0)
         return NODE_JOB_CANCELLED;
 
     /* Held parts are kept longer than the others. So an old held job may be missing from the slots whose parts have
      * expired, and the next check must not take that for a failure. */
-    bool is_held = job->parts[DELETE_JOB_HELD] > 0;
+    bool is_held = job->parts_by_state[DELETE_JOB_HELD] > 0;
     if (is_held && may_have_expired(reading, job))
         return NODE_JOB_HELD;
 
@@ -243,18 +247,18 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
      * become done, so it is reported at once. */
     if (is_held)
         return NODE_JOB_HELD;
-    return job->unapplied > 0 ? NODE_JOB_RUNNING : NODE_JOB_DONE;
+    return job->unapplied_count > 0 ? NODE_JOB_RUNNING : NODE_JOB_DONE;
 }
 
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread_slots > 0 ||
+    return job->parts_by_state[DELETE_JOB_RUNNING] > 0 || reading->unreadable_slots_count > 0 ||
            job_sum_state(reading, job) == NODE_JOB_FAILED;
 }
 
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job_sum_finished(job) == job_all_slots_count(reading) && job->unpurged == 0;
+    return job_sum_finished_count(job) == job_all_slots_count(reading) && job->unpurged_count == 0;
 }
 
 const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job)
@@ -275,9 +279,9 @@ const char *job_sum_describe_held(const struct job_reading *reading, const struc
 static const char *describe_incomplete(const struct job_reading *reading, const struct job_sum *job)
 {
     char text[sizeof(reading->failed_call.why.text) + 128];
-    if (reading->unread_slots > 0)
-        snprintf(text, sizeof(text), "%u %s slot %u: %s", reading->unread_slots,
-                 reading->unread_slots == 1 ? "slot cannot be read, namely" : "slots cannot be read, such as",
+    if (reading->unreadable_slots_count > 0)
+        snprintf(text, sizeof(text), "%u %s slot %u: %s", reading->unreadable_slots_count,
+                 reading->unreadable_slots_count == 1 ? "slot cannot be read, namely" : "slots cannot be read, such as",
                  reading->failed_call.slot, reading->failed_call.why.text);
     else if (job_sum_state(reading, job) == NODE_JOB_HELD)
         return job_sum_describe_held(reading, job);
@@ -285,7 +289,7 @@ static const char *describe_incomplete(const struct job_reading *reading, const 
         snprintf(text, sizeof(text),
                  "there is no record of the job in %u of %u slots: it did not begin there, or the record "
                  "has expired",
-                 job_all_slots_count(reading) - job_sum_slots(job), job_all_slots_count(reading));
+                 job_all_slots_count(reading) - job_sum_parts_count(job), job_all_slots_count(reading));
     else
         return NULL;
     return arena_string(&reading->req->arena, bytes_of_string(text));
@@ -351,18 +355,18 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
     json_object_set_new(details, "purged_everywhere", json_boolean(is_gone));
 
     /* The progress is `done` of `total` slots. A slot is done if its part has finished, and all its replicas have
-     * applied that; job->unapplied counts the finished parts that still wait for a replica. A held job has finished in
+     * applied that; job->unapplied_count counts the finished parts that still wait for a replica. A held job has finished in
      * all slots, but its parts cannot be counted, because some may have expired. */
-    uint32_t finished_slots_count = state == NODE_JOB_HELD ? job_all_slots_count(reading) : job_sum_finished(job);
+    uint32_t finished_slots_count = state == NODE_JOB_HELD ? job_all_slots_count(reading) : job_sum_finished_count(job);
 
     /* For a running job, items_count tells the client how many slots are not done yet. */
-    uint32_t awaited_slots_count = job->parts[DELETE_JOB_RUNNING] + job->unapplied;
+    uint32_t awaited_slots_count = job->parts_by_state[DELETE_JOB_RUNNING] + job->unapplied_count;
     return (struct job_view){.id = arena_string(&reading->req->arena, job->sample.job),
                              .kind = "delete_messages",
                              .state = state,
                              .cancel = job_sum_is_cancellable(reading, job) ? JOB_CANCEL_ALLOWED : JOB_CANCEL_REFUSED,
                              .slot = JOB_ALL_SLOTS,
-                             .done = finished_slots_count - job->unapplied,
+                             .done = finished_slots_count - job->unapplied_count,
                              .total = job_all_slots_count(reading),
                              .created_ms = job->sample.began_ms,
                              .started_ms = job->sample.began_ms,

@@ -12,9 +12,9 @@ struct job_sum {
     /* A copy of one part, which supplies what all parts have in common. It is the first running part, or else the
      * first that is not is_elsewhere, or else any. Its strings are in request_scratch. */
     struct msg_delete_job sample;
-    uint32_t parts[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
+    uint32_t parts_by_state[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
     /* The number of finished parts that are not applied everywhere, not purged everywhere, and not confirmed. */
-    uint32_t unapplied, unpurged, unconfirmed;
+    uint32_t unapplied_count, unpurged_count, unconfirmed_count;
     uint64_t deletes, messages, held_messages, ended_ms;
     bool has_old_part; /* msg_delete_job.is_old */
 };
@@ -24,27 +24,27 @@ struct job_sum {
 struct job_reading {
     struct slot_scan scan;   /* must be the first member; job_parts_read sets it */
     const struct bytes *ids; /* 1 to MSG_JOBS_PAGE_MAX */
-    uint32_t count;
-    const struct consumers *consumers; /* for job_sum.unconfirmed; may be NULL */
+    uint32_t ids_count;
+    const struct consumers *consumers; /* for job_sum.unconfirmed_count; may be NULL */
     /* Called for each part that the caller's token may see; may be NULL. The part is valid during the call. */
     void (*on_part)(struct job_reading *reading, const struct msg_delete_job *part);
 
-    uint32_t unread_slots;        /* the slots that could not be read */
-    struct node_call failed_call; /* the call of the first such slot */
-    struct job_sum *sums;         /* in request_scratch, until the next job_parts_read; one for each id */
+    uint32_t unreadable_slots_count; /* the slots that could not be read */
+    struct node_call failed_call;    /* the call of the first such slot */
+    struct job_sum *sums;            /* in request_scratch, until the next job_parts_read; one for each id */
     struct request *req;
-    struct consumer_progress *progress; /* in the arena; see job_parts_progress. May be NULL */
+    struct consumer_progress *progress; /* in the arena; see job_parts_consumer_progress. May be NULL */
 };
 
 /* Asks all slots for their parts of some jobs, adds up the parts of each job, and then runs the handler `next`.
  * req->state must point to a struct job_reading: its `ids` name the jobs, and its `sums` get the results. A slot that
- * cannot be read does not fail the request, and is counted in unread_slots. */
+ * cannot be read does not fail the request, and is counted in unreadable_slots_count. */
 void job_parts_read(struct request *req, request_handler *next);
 /* A slot can tell whether its part of a job is confirmed only if the query says how far the consumers are. This
  * function returns the array for such a query: for each of reading->consumers, which channels it follows, and up to
  * which log index it has confirmed the deletes of `slot`. The array is valid until the scan moves on to its next group
  * of slots. */
-const struct consumer_progress *job_parts_progress(struct job_reading *reading, uint32_t slot);
+const struct consumer_progress *job_parts_consumer_progress(struct job_reading *reading, uint32_t slot);
 
 /* Returns the number of slots in the cluster. Call it after job_parts_read. */
 static inline uint32_t job_all_slots_count(const struct job_reading *reading)
@@ -52,14 +52,14 @@ static inline uint32_t job_all_slots_count(const struct job_reading *reading)
     return reading->scan.end_slot;
 }
 
-uint32_t job_sum_slots(const struct job_sum *job);    /* the number of slots that have the job */
-uint32_t job_sum_finished(const struct job_sum *job); /* the number of slots in which it is done or held */
+uint32_t job_sum_parts_count(const struct job_sum *job);    /* the number of slots that have the job */
+uint32_t job_sum_finished_count(const struct job_sum *job); /* the number of slots in which it is done or held */
 /* Whether clients see the job. They do not if no slot has it, if their token does not allow it, or if it has expired in
  * some slots. */
-bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job);
+bool job_sum_is_visible(const struct job_reading *reading, const struct job_sum *job);
 /* Returns whether the job's state is unknown: it has ended in all slots that could be read, but some could not. Such a
  * job is not shown. Calling it "running" could contradict an earlier reply that called it "done". */
-bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum *job);
+bool job_sum_is_state_unknown(const struct job_reading *reading, const struct job_sum *job);
 /* Returns the state that clients see. A job is done only when all replicas of all slots have applied its end. It has
  * failed if it did not begin in all slots. */
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job);

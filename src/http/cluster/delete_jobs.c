@@ -106,27 +106,27 @@ static void begin_in_slot_0(struct request *req)
 /* Runs when the job of a possible retry has been read. Begins the job unless all slots already have it. The command
  * contains user and channel names, and a late retry should not write them into the Raft logs again after they were
  * purged. */
-static void begin_unless_known(struct request *req)
+static void begin_unless_in_all_slots(struct request *req)
 {
     struct beginning *beginning = req->state;
-    beginning->is_repeated = job_sum_slots(&beginning->reading.sums[0]) > 0;
-    if (job_sum_slots(&beginning->reading.sums[0]) == job_all_slots_count(&beginning->reading))
+    beginning->is_repeated = job_sum_parts_count(&beginning->reading.sums[0]) > 0;
+    if (job_sum_parts_count(&beginning->reading.sums[0]) == job_all_slots_count(&beginning->reading))
         return_to_caller(req);
     else
         begin_in_slot_0(req);
 }
 
-void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_known, delete_job_begun *next)
+void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_retry, delete_job_begun *next)
 {
     struct beginning *beginning = arena_alloc(&req->arena, sizeof(*beginning));
-    *beginning = (struct beginning){.reading = {.ids = &beginning->command.delete_job.job, .count = 1},
+    *beginning = (struct beginning){.reading = {.ids = &beginning->command.delete_job.job, .ids_count = 1},
                                     .command = *command,
                                     .next = next,
                                     .caller_state = req->state};
     req->state = beginning;
 
-    if (may_be_known)
-        job_parts_read(req, begin_unless_known);
+    if (may_be_retry)
+        job_parts_read(req, begin_unless_in_all_slots);
     else
         begin_in_slot_0(req);
 }
@@ -141,73 +141,73 @@ struct open_part {
     uint32_t slot;
     bool has_ended;
     bool is_applied_everywhere; /* if true, only the purge is missing */
-    uint64_t index;             /* log index of the job's end; before that, of its latest delete or of its beginning */
+    uint64_t awaited_index;     /* log index of the job's end; before that, of its latest delete or of its beginning */
     enum purge_scope scope;
 };
 
 /* The state of a request for one job, in req->state. */
-struct one_job {
-    struct job_reading reading;             /* must be the first member */
-    struct open_part open[SHOWN_SLOTS_MAX]; /* further open parts are left out */
-    uint32_t open_count;
+struct job_request {
+    struct job_reading reading;                   /* must be the first member */
+    struct open_part open_parts[SHOWN_SLOTS_MAX]; /* further open parts are left out */
+    uint32_t open_parts_count;
     uint64_t *indexes_to_confirm; /* in the arena; for each slot, the last log index that consumers must confirm */
     struct confirmations confirmations;
     bool wants_certificate; /* reply with the certificate, not with the job */
-    enum job_wait wait;
-    uint64_t until_ms, pause_ms; /* the end of the wait, and the pause before the next poll */
-    bool has_reread_job;         /* see on_replicas_answered */
+    enum job_wait wait_for;
+    uint64_t wait_until_ms, next_pause_ms; /* a request that waits polls, with growing pauses */
+    bool has_reread_job;                   /* see on_replicas_answered */
 };
 
 /* Called by job_parts_read for the job's part in the slot reading->scan.slot. Collects what later handlers need in
  * order to say whom the job waits for: the log index that consumers must confirm in this slot, and, if the part is
- * open, an entry in job->open. */
-static void note_part(struct job_reading *reading, const struct msg_delete_job *part)
+ * open, an entry in job->open_parts. */
+static void collect_awaited_indexes(struct job_reading *reading, const struct msg_delete_job *part)
 {
-    struct one_job *job = (struct one_job *)reading; /* `reading` is its first member */
+    struct job_request *job = (struct job_request *)reading; /* `reading` is its first member */
     job->indexes_to_confirm[reading->scan.slot] = msg_job_index_to_confirm(part);
 
-    bool is_open = job->wait == WAIT_PURGED ? !part->is_purged_everywhere : !part->is_applied_everywhere;
+    bool is_open = job->wait_for == WAIT_PURGED ? !part->is_purged_everywhere : !part->is_applied_everywhere;
     if (!is_open || part->state == DELETE_JOB_CANCELLED)
         return;
-    if (job->open_count >= SHOWN_SLOTS_MAX) /* the reply describes only this many slots */
+    if (job->open_parts_count >= SHOWN_SLOTS_MAX) /* the reply describes only this many slots */
         return;
 
-    /* A replica will be reported as pending if it has not reached `index` in the slot's log. For an ended part, that is
+    /* A replica will be reported as pending if it has not reached `awaited_index` in the slot's log. For an ended part, that is
      * the entry that ended it. For a running part, it is the latest delete (last_index) or, if there is none yet, the
      * entry that began the part (log_index). */
     bool has_ended = delete_job_is_finished(part->state);
-    uint64_t index = has_ended ? part->ended_index : MAX(part->log_index, part->last_index);
-    job->open[job->open_count++] = (struct open_part){.slot = reading->scan.slot,
-                                                      .has_ended = has_ended,
-                                                      .is_applied_everywhere = part->is_applied_everywhere,
-                                                      .index = index,
-                                                      .scope = purge_scope_of(part->erases)};
+    uint64_t awaited_index = has_ended ? part->ended_index : MAX(part->log_index, part->last_index);
+    job->open_parts[job->open_parts_count++] = (struct open_part){.slot = reading->scan.slot,
+                                                                  .has_ended = has_ended,
+                                                                  .is_applied_everywhere = part->is_applied_everywhere,
+                                                                  .awaited_index = awaited_index,
+                                                                  .scope = purge_scope_of(part->erases)};
 }
 
-/* Sets req->state to a new struct one_job for the job that the path names. */
-static struct one_job *new_job_state(struct request *req)
+/* Sets req->state to a new struct job_request for the job that the path names. */
+static struct job_request *new_job_request(struct request *req)
 {
-    struct one_job *job = req->state = arena_zero(&req->arena, sizeof(*job));
-    job->reading = (struct job_reading){.ids = &req->name, .count = 1, .on_part = note_part};
+    struct job_request *job = req->state = arena_zero(&req->arena, sizeof(*job));
+    job->reading = (struct job_reading){.ids = &req->name, .ids_count = 1, .on_part = collect_awaited_indexes};
     job->indexes_to_confirm =
         arena_zero(&req->arena, node_slot_count(http_node(req->http)) * sizeof(*job->indexes_to_confirm));
     return job;
 }
 
 /* Returns the totals of the job's parts. Only one job is read, so there is only one sum. */
-static const struct job_sum *sum_of(const struct one_job *job)
+static const struct job_sum *sum_of(const struct job_request *job)
 {
     return &job->reading.sums[0];
 }
 
 /* If the job was not found, replies with an error and returns true. */
-static bool reply_if_missing(struct request *req, const struct one_job *job)
+static bool reply_if_missing(struct request *req, const struct job_request *job)
 {
-    if (job_sum_exists(&job->reading, sum_of(job)))
+    if (job_sum_is_visible(&job->reading, sum_of(job)))
         return false;
 
     /* A slot that could not be read may have the job. */
-    if (job->reading.unread_slots > 0) {
+    if (job->reading.unreadable_slots_count > 0) {
         reply_call_error(req, &job->reading.failed_call);
         return true;
     }
@@ -215,7 +215,7 @@ static bool reply_if_missing(struct request *req, const struct one_job *job)
     /* Each slot removes its record of an old job at its own time. The job counts as missing from the first removal on,
      * so some slots may still have it. */
     struct why why;
-    uint32_t slots = job_all_slots_count(&job->reading), slots_with_job = job_sum_slots(sum_of(job));
+    uint32_t slots = job_all_slots_count(&job->reading), slots_with_job = job_sum_parts_count(sum_of(job));
     if (slots_with_job > 0)
         why_set(&why, ERR_NOT_FOUND,
                 "job '%.*s' has expired in %u of %u slots; if you still need a certificate, begin a new job",
@@ -229,11 +229,11 @@ static bool reply_if_missing(struct request *req, const struct one_job *job)
 
 /* Fills job->confirmations with the consumers that the job concerns, and whether each has confirmed it. Call it
  * after confirmations_ask has read the consumers. */
-static enum err update_confirmations(struct request *req, struct one_job *job, struct why *why)
+static enum err update_confirmations(struct request *req, struct job_request *job, struct why *why)
 {
     const struct job_sum *sum = sum_of(job);
     uint32_t slots = job_all_slots_count(&job->reading);
-    bool may_delete_more = sum->parts[DELETE_JOB_RUNNING] > 0 || job_sum_slots(sum) < slots;
+    bool may_delete_more = sum->parts_by_state[DELETE_JOB_RUNNING] > 0 || job_sum_parts_count(sum) < slots;
     const struct confirmable deletes = {.selection = msg_job_channels(&sum->sample),
                                         .indexes = job->indexes_to_confirm,
                                         .slots_count = slots,
@@ -246,7 +246,7 @@ static enum err update_confirmations(struct request *req, struct one_job *job, s
 /* Describes an open part for the reply: fills `items` with one item for the slot, and one for each replica that says
  * whether it has applied the job's deletes so far. `call` has asked the slot's leader how far each replica is. Returns
  * the number of items. */
-static uint32_t fill_items(const struct open_part *part, const struct node_call *call, struct node_job_item *items)
+static uint32_t fill_part_items(const struct open_part *part, const struct node_call *call, struct node_job_item *items)
 {
     uint32_t count = 1;
     items[0] = (struct node_job_item){.slot = part->slot, .result = "running"};
@@ -259,7 +259,7 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
         const struct node_admin_item *replica = &call->admin->items[i];
 
         /* An "unheard" replica has not answered the leader, so its progress is unknown. */
-        bool is_pending = replica->unheard || replica->applied < part->index;
+        bool is_pending = replica->unheard || replica->applied < part->awaited_index;
         struct node_job_item *item = &items[count++];
         *item = (struct node_job_item){
             .slot = part->slot, .node = replica->node, .result = is_pending ? "pending" : "applied"};
@@ -270,11 +270,11 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
 }
 
 /* Appends the nodes that have not purged an open part, with the reasons, as in "node 2 (node_down), node 3 (iterator)".
- * req->calls[i] has returned up to which log index each replica of job->open[i] has purged. */
-static void list_unpurged(struct request *req, const struct one_job *job, struct buf *out)
+ * req->calls[i] has returned up to which log index each replica of job->open_parts[i] has purged. */
+static void append_unpurged_nodes(struct request *req, const struct job_request *job, struct buf *out)
 {
     struct node_set listed = {0};
-    for (uint32_t i = 0; i < job->open_count; i++) {
+    for (uint32_t i = 0; i < job->open_parts_count; i++) {
         const struct node_call *call = &req->calls[i];
         if (call->err != OK)
             continue;
@@ -284,7 +284,7 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
 
             /* A replica has one purged index for all deletes, and one for erasures alone: the deletes that must be
              * purged at once. `scope` selects the one for this job. */
-            bool has_purged = replica->purged[job->open[i].scope] >= job->open[i].index;
+            bool has_purged = replica->purged[job->open_parts[i].scope] >= job->open_parts[i].awaited_index;
             if (has_purged)
                 continue;
 
@@ -300,12 +300,12 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
 
 /* Returns a text such as "waits for node 2 (node_down)", in the request's arena. Returns NULL if no node is known to
  * lack the purge. */
-static const char *describe_unpurged(struct request *req, const struct one_job *job)
+static const char *describe_unpurged(struct request *req, const struct job_request *job)
 {
     struct buf text = BUF_INIT;
     buf_append_string(&text, "waits for ");
     size_t prefix_len = text.len;
-    list_unpurged(req, job, &text);
+    append_unpurged_nodes(req, job, &text);
 
     const char *ret = text.len == prefix_len ? NULL : arena_string(&req->arena, buf_bytes(&text));
     buf_done(&text);
@@ -313,21 +313,21 @@ static const char *describe_unpurged(struct request *req, const struct one_job *
 }
 
 /* Frees the results of the REPLICAS calls, of which req->calls has one for each open part. */
-static void free_replica_answers(struct request *req, const struct one_job *job)
+static void free_replica_answers(struct request *req, const struct job_request *job)
 {
-    for (uint32_t i = 0; i < job->open_count; i++)
+    for (uint32_t i = 0; i < job->open_parts_count; i++)
         node_call_free_result(&req->calls[i]);
 }
 
 /* Returns whether the client asks for the certificate of a job in which a legal hold has kept something. */
-static bool is_refused_for_hold(const struct one_job *job)
+static bool wants_certificate_of_held_job(const struct job_request *job)
 {
     return job->wants_certificate && job_sum_state(&job->reading, sum_of(job)) == NODE_JOB_HELD;
 }
 
 /* Replies with the certificate, or says why there is none. req->calls has the progress of the replicas of each open
  * part; these results are freed here. */
-static void reply_with_certificate(struct request *req, const struct one_job *job)
+static void reply_with_certificate(struct request *req, const struct job_request *job)
 {
     const struct job_sum *sum = sum_of(job);
     enum node_job_state state = job_sum_state(&job->reading, sum);
@@ -335,11 +335,11 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
     struct why why;
     free_replica_answers(req, job);
 
-    if (job->reading.unread_slots > 0) {
+    if (job->reading.unreadable_slots_count > 0) {
         reply_call_error(req, &job->reading.failed_call);
         return;
     }
-    if (is_refused_for_hold(job)) {
+    if (wants_certificate_of_held_job(job)) {
         why_set(&why, ERR_HELD, "%s", job_sum_describe_held(&job->reading, sum));
         reply_problem(req, ERR_HELD, &why);
         return;
@@ -354,7 +354,7 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
     if (state == NODE_JOB_CANCELLED || state == NODE_JOB_FAILED)
         why_set(&why, ERR_CONFLICT, "the job %s, so it gets no certificate",
                 state == NODE_JOB_CANCELLED ? "was cancelled" : "did not begin in all slots");
-    else if (job_sum_finished(sum) < job_all_slots_count(&job->reading))
+    else if (job_sum_finished_count(sum) < job_all_slots_count(&job->reading))
         why_set(&why, ERR_CONFLICT, "the job is still deleting");
     else
         why_set(&why, ERR_CONFLICT, "the purge %s", unpurged_text == NULL ? "is not recorded yet" : unpurged_text);
@@ -362,30 +362,30 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
 }
 
 /* Sets view->items, the list that tells the client which slots and replicas a running job waits for. A job in any other
- * state gets an empty list. req->calls[i] has the leader's answer on the replicas of the part job->open[i]. */
-static void set_view_items(struct request *req, const struct one_job *job, struct job_view *view)
+ * state gets an empty list. req->calls[i] has the leader's answer on the replicas of the part job->open_parts[i]. */
+static void set_view_items(struct request *req, const struct job_request *job, struct job_view *view)
 {
     /* A part needs one item for its slot, and one for each replica that the leader's answer can have. */
-    size_t items_max = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
+    size_t items_max = job->open_parts_count * (1 + ARRAY_LEN(req->calls->admin->items));
     struct node_job_item *items = arena_alloc(&req->arena, items_max * sizeof(*items));
     uint32_t shown_parts_count = 0;
-    for (uint32_t i = 0; i < job->open_count && view->state == NODE_JOB_RUNNING; i++) {
+    for (uint32_t i = 0; i < job->open_parts_count && view->state == NODE_JOB_RUNNING; i++) {
         /* A part that is open only because it is not purged yet does not keep the job running. */
-        if (!job->open[i].is_applied_everywhere) {
-            view->items_len += fill_items(&job->open[i], &req->calls[i], items + view->items_len);
+        if (!job->open_parts[i].is_applied_everywhere) {
+            view->items_len += fill_part_items(&job->open_parts[i], &req->calls[i], items + view->items_len);
             shown_parts_count++;
         }
     }
     view->items = items;
 
-    /* The caller has set items_count to the number of all parts that the job waits for. job->open has room for only
+    /* The caller has set items_count to the number of all parts that the job waits for. job->open_parts has room for only
      * SHOWN_SLOTS_MAX of them, so tell the client how many are not shown. */
     view->items_left_out = view->items_count - shown_parts_count;
 }
 
 /* Sends the final reply: the job, or its certificate if the client has asked for that. req->calls has the progress of
  * the replicas of each open part; these results are freed here. */
-static void reply_with_job(struct request *req, const struct one_job *job)
+static void reply_with_job(struct request *req, const struct job_request *job)
 {
     if (job->wants_certificate) {
         reply_with_certificate(req, job);
@@ -393,7 +393,7 @@ static void reply_with_job(struct request *req, const struct one_job *job)
     }
 
     /* If the job's state depends on a slot that could not be read, reply with that slot's error. */
-    if (job_sum_is_unknown(&job->reading, sum_of(job))) {
+    if (job_sum_is_state_unknown(&job->reading, sum_of(job))) {
         free_replica_answers(req, job);
         reply_call_error(req, &job->reading.failed_call);
         return;
@@ -403,7 +403,7 @@ static void reply_with_job(struct request *req, const struct one_job *job)
     set_view_items(req, job, &view);
 
     /* A job is done before it is purged. If the client has waited for the purge, name the nodes that still lack it. */
-    if (job->wait == WAIT_PURGED && view.state == NODE_JOB_DONE)
+    if (job->wait_for == WAIT_PURGED && view.state == NODE_JOB_DONE)
         view.detail = describe_unpurged(req, job);
     json_object_update_new(view.details, confirmations_json(&job->confirmations));
 
@@ -416,20 +416,20 @@ static void on_job_read(struct request *req);
 /* Reads the job from all slots again, with a full request timeout. */
 static void read_again(struct request *req)
 {
-    struct one_job *job = req->state;
-    job->open_count = 0;
+    struct job_request *job = req->state;
+    job->open_parts_count = 0;
     req->timed_from_ms = clock_mono_ms();
     job_parts_read(req, on_job_read);
 }
 
 /* Returns whether the replicas of every open part have caught up since the job was read. If so, what was read is
  * outdated, and the caller reads the job again. req->calls[i] has the current progress of the replicas of
- * job->open[i]. */
-static bool have_replicas_caught_up(const struct request *req, const struct one_job *job)
+ * job->open_parts[i]. */
+static bool have_replicas_caught_up(const struct request *req, const struct job_request *job)
 {
-    for (uint32_t i = 0; i < job->open_count; i++) {
+    for (uint32_t i = 0; i < job->open_parts_count; i++) {
         const struct node_call *call = &req->calls[i];
-        if (call->err != OK || !job->open[i].has_ended)
+        if (call->err != OK || !job->open_parts[i].has_ended)
             return false;
 
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
@@ -437,8 +437,8 @@ static bool have_replicas_caught_up(const struct request *req, const struct one_
 
             /* Replicas first apply the end of a part, and then purge. Check the step that the part was waiting for. */
             raft_index reached_index =
-                job->open[i].is_applied_everywhere ? replica->purged[job->open[i].scope] : replica->applied;
-            if (reached_index < job->open[i].index)
+                job->open_parts[i].is_applied_everywhere ? replica->purged[job->open_parts[i].scope] : replica->applied;
+            if (reached_index < job->open_parts[i].awaited_index)
                 return false;
         }
     }
@@ -449,7 +449,7 @@ static bool have_replicas_caught_up(const struct request *req, const struct one_
  * that shows that the job has advanced since it was read. */
 static void on_replicas_answered(struct request *req)
 {
-    struct one_job *job = req->state;
+    struct job_request *job = req->state;
     if (job->has_reread_job || !have_replicas_caught_up(req, job)) {
         reply_with_job(req, job);
         return;
@@ -463,15 +463,15 @@ static void on_replicas_answered(struct request *req)
 }
 
 /* Returns whether the client waits for a state that the job has not reached, and may still reach. */
-static bool should_keep_waiting(const struct one_job *job)
+static bool should_keep_waiting(const struct job_request *job)
 {
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
-    if (state == NODE_JOB_FAILED || is_refused_for_hold(job))
+    if (state == NODE_JOB_FAILED || wants_certificate_of_held_job(job))
         return false;
 
-    if (job->wait == WAIT_PURGED)
+    if (job->wait_for == WAIT_PURGED)
         return state != NODE_JOB_CANCELLED && !job_sum_is_purged(&job->reading, sum_of(job));
-    return job->wait == WAIT_CONFIRMED && !job->confirmations.is_confirmed;
+    return job->wait_for == WAIT_CONFIRMED && !job->confirmations.is_confirmed;
 }
 
 /* Runs when the job and the list of consumers have been read. The client may have asked to wait until the job is purged
@@ -479,7 +479,7 @@ static bool should_keep_waiting(const struct one_job *job)
  * the reply. */
 static void on_consumers_read(struct request *req)
 {
-    struct one_job *job = req->state;
+    struct job_request *job = req->state;
     uint64_t now_ms = clock_mono_ms();
     req->timed_from_ms = now_ms;
 
@@ -491,28 +491,28 @@ static void on_consumers_read(struct request *req)
         return;
     }
 
-    if (should_keep_waiting(job) && now_ms < job->until_ms && !http_is_stopping(req->http)) {
-        uint64_t pause_ms = job->pause_ms;
-        job->pause_ms = MIN(2 * pause_ms, LONGEST_PAUSE_MS); /* back off: each poll reads all slots */
-        request_wait_until(req, MIN(now_ms + pause_ms, job->until_ms), read_again);
+    if (should_keep_waiting(job) && now_ms < job->wait_until_ms && !http_is_stopping(req->http)) {
+        uint64_t pause_ms = job->next_pause_ms;
+        job->next_pause_ms = MIN(2 * pause_ms, LONGEST_PAUSE_MS); /* back off: each poll reads all slots */
+        request_wait_until(req, MIN(now_ms + pause_ms, job->wait_until_ms), read_again);
         return;
     }
 
-    if (job->open_count == 0) {
+    if (job->open_parts_count == 0) {
         reply_with_job(req, job);
         return;
     }
 
     /* Ask how far the replicas of the open parts are, so that the reply can say what the job waits for. */
-    struct node_call *calls = arena_alloc(&req->arena, job->open_count * sizeof(*calls));
-    for (uint32_t i = 0; i < job->open_count; i++) {
-        request_prepare_call(req, &calls[i], NODE_CALL_REPLICAS, job->open[i].slot);
+    struct node_call *calls = arena_alloc(&req->arena, job->open_parts_count * sizeof(*calls));
+    for (uint32_t i = 0; i < job->open_parts_count; i++) {
+        request_prepare_call(req, &calls[i], NODE_CALL_REPLICAS, job->open_parts[i].slot);
 
         /* For an ended part, also ask the leader to check whether all replicas have reached its end, and if so, to
          * record that in the slot. The next read of the job then shows it. 0 asks for no such check. */
-        calls[i].replicas.delete_index = job->open[i].has_ended ? job->open[i].index : 0;
+        calls[i].replicas.delete_index = job->open_parts[i].has_ended ? job->open_parts[i].awaited_index : 0;
     }
-    request_wait_calls(req, calls, job->open_count, on_replicas_answered);
+    request_wait_calls(req, calls, job->open_parts_count, on_replicas_answered);
 }
 
 /* Runs when the job's parts have been read from all slots. If the job exists, goes on to read the consumers. */
@@ -524,27 +524,27 @@ static void on_job_read(struct request *req)
 
 /* Parses the query parameters wait_for (the state to wait for) and wait (for how long). Both are optional, but wait
  * needs wait_for. */
-static enum err parse_wait(struct request *req, struct one_job *job, struct why *why)
+static enum err parse_wait(struct request *req, struct job_request *job, struct why *why)
 {
     struct bytes text;
     if (!query_find(&req->query, "wait_for", &text))
-        job->wait = WAIT_NONE;
+        job->wait_for = WAIT_NONE;
     else if (bytes_is_equal(text, bytes_of_string("purged")))
-        job->wait = WAIT_PURGED;
+        job->wait_for = WAIT_PURGED;
     else if (bytes_is_equal(text, bytes_of_string("confirmed")))
-        job->wait = WAIT_CONFIRMED;
+        job->wait_for = WAIT_CONFIRMED;
     else
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'purged' or 'confirmed'");
 
-    job->pause_ms = FIRST_PAUSE_MS;
-    return confirmations_read_wait(req, /* needs_wait_for */ true, &job->until_ms, why);
+    job->next_pause_ms = FIRST_PAUSE_MS;
+    return confirmations_read_wait(req, /* needs_wait_for */ true, &job->wait_until_ms, why);
 }
 
 void delete_jobs_show(struct request *req, uint64_t number)
 {
     struct why why = {.err = OK};
     (void)number; /* the id of a delete job has no number; req->name is the id */
-    enum err err = parse_wait(req, new_job_state(req), &why);
+    enum err err = parse_wait(req, new_job_request(req), &why);
     if (err == OK)
         job_parts_read(req, on_job_read);
     else
@@ -556,12 +556,12 @@ void delete_jobs_show(struct request *req, uint64_t number)
 void job_certificate_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct one_job *job = new_job_state(req);
+    struct job_request *job = new_job_request(req);
     job->wants_certificate = true;
-    job->wait = WAIT_PURGED;
-    job->pause_ms = FIRST_PAUSE_MS;
+    job->wait_for = WAIT_PURGED;
+    job->next_pause_ms = FIRST_PAUSE_MS;
 
-    enum err err = confirmations_read_wait(req, /* needs_wait_for */ false, &job->until_ms, &why);
+    enum err err = confirmations_read_wait(req, /* needs_wait_for */ false, &job->wait_until_ms, &why);
     if (err == OK && req->name.len > DELETE_TEXT_MAX_BYTES)
         err = why_set(&why, ERR_NOT_FOUND, "no job has an id of %zu bytes", req->name.len);
 
@@ -576,7 +576,7 @@ void job_certificate_run(struct request *req)
 /* Runs when all slots have cancelled the job. Reads the job again, so that the reply shows its new state. */
 static void on_cancelled(struct request *req)
 {
-    new_job_state(req);
+    new_job_request(req);
     job_parts_read(req, on_job_read);
 }
 
@@ -584,7 +584,7 @@ static void on_cancelled(struct request *req)
  * why that is not possible. */
 static void cancel_if_possible(struct request *req)
 {
-    const struct one_job *job = req->state;
+    const struct job_request *job = req->state;
     if (reply_if_missing(req, job))
         return;
 
@@ -610,6 +610,6 @@ static void cancel_if_possible(struct request *req)
 void delete_jobs_cancel(struct request *req, uint64_t number)
 {
     (void)number; /* the id of a delete job has no number; req->name is the id */
-    new_job_state(req);
+    new_job_request(req);
     job_parts_read(req, cancel_if_possible);
 }

@@ -250,18 +250,18 @@ static void begin_stop_check(struct request *req)
 
 /* Answers GET /readyz: the node is ready if all checks pass that the client has not excluded.
  *
- * With ?maintenance=1, the node must also be safe to stop. The first call, with is_safe false, starts to find that out
- * (begin_stop_check). If the node is safe to stop, this function is called again with is_safe true, and replies. */
-static void readyz_answer(struct request *req, bool is_safe)
+ * With ?maintenance=1, the node must also be safe to stop. The first call, with has_passed_stop_check false, starts to find that out
+ * (begin_stop_check). If the node is safe to stop, this function is called again with has_passed_stop_check true, and replies. */
+static void readyz_answer(struct request *req, bool has_passed_stop_check)
 {
     struct why why = {.err = OK};
     struct ready_check checks[NODE_READY_CHECKS] = {{.is_excluded = false}};
-    bool is_verbose = false, maintenance = false;
+    bool is_verbose = false, is_for_maintenance = false;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
 
     enum err err = query_bool(&req->query, "verbose", &is_verbose, &why);
     if (err == OK)
-        err = query_bool(&req->query, "maintenance", &maintenance, &why);
+        err = query_bool(&req->query, "maintenance", &is_for_maintenance, &why);
     if (err == OK)
         err = parse_excluded(req, checks, &why);
     if (err != OK) {
@@ -272,13 +272,13 @@ static void readyz_answer(struct request *req, bool is_safe)
     node_get_cluster(http_node(req->http), cluster);
     fill_checks(req, cluster, checks);
     /* The check `replicas` fails while this node's data is behind the leaders. That is no reason to keep the node
-     * running, so `maintenance` ignores it. */
-    checks[NODE_READY_REPLICAS].is_excluded |= maintenance;
+     * running, so ?maintenance=1 ignores it. */
+    checks[NODE_READY_REPLICAS].is_excluded |= is_for_maintenance;
 
     const struct ready_check *failed = first_failed(checks);
     if (failed != NULL)
         reply_unready(req, failed, checks);
-    else if (maintenance && !is_safe)
+    else if (is_for_maintenance && !has_passed_stop_check)
         begin_stop_check(req);
     else
         reply_ready(req, cluster, checks, is_verbose);
@@ -287,12 +287,12 @@ static void readyz_answer(struct request *req, bool is_safe)
 /* Runs when the node was found safe to stop. Evaluates the checks again, and replies. */
 static void readyz_when_safe(struct request *req)
 {
-    readyz_answer(req, /* is_safe */ true);
+    readyz_answer(req, /* has_passed_stop_check */ true);
 }
 
 void readyz_run(struct request *req)
 {
-    readyz_answer(req, /* is_safe */ false);
+    readyz_answer(req, /* has_passed_stop_check */ false);
 }
 
 /* ---- version and openapi.json ---------------------------------------------------------------- */

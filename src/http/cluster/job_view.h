@@ -17,11 +17,12 @@ struct job_view {
     enum node_job_state state;
     /* Whether clients may cancel the job. The default is UNTIL_ENDED: while it is queued or running. */
     enum { JOB_CANCEL_UNTIL_ENDED, JOB_CANCEL_ALLOWED, JOB_CANCEL_REFUSED } cancel;
-    bool is_unsettled;    /* it counts as open whatever its state: a delete job that is not purged or not confirmed */
-    node_id node;         /* the node that runs the job; 0: it belongs to the whole cluster */
-    int64_t slot;         /* or JOB_ALL_SLOTS */
-    uint64_t done, total; /* the progress is done / total; total > 0 */
-    uint64_t eta_ms;      /* 0: unknown */
+    bool
+        awaits_purge_or_confirmation; /* it counts as open whatever its state: a delete job that is not purged or not confirmed */
+    node_id node;                     /* the node that runs the job; 0: it belongs to the whole cluster */
+    int64_t slot;                     /* or JOB_ALL_SLOTS */
+    uint64_t done, total;             /* the progress is done / total; total > 0 */
+    uint64_t eta_ms;                  /* 0: unknown */
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
     const char *detail;                        /* why it failed, or what it waits for; may be NULL or "" */
     json_t *details;                           /* owned; extra JSON members for this kind of job; may be NULL */
@@ -35,15 +36,15 @@ struct job_view {
 /* The state of GET /v1/jobs. */
 struct job_list {
     enum { JOB_FILTER_NONE, JOB_FILTER_STATE, JOB_FILTER_OPEN } filter;
-    enum node_job_state state; /* for JOB_FILTER_STATE */
-    uint32_t next_provider;    /* the first that has not run yet */
-    uint32_t providers_count;  /* how many providers are asked, from the first on */
-    const char *unknown;       /* why some jobs could not be listed; NULL: all could */
+    enum node_job_state state;     /* for JOB_FILTER_STATE */
+    uint32_t next_provider;        /* the first that has not run yet */
+    uint32_t providers_count;      /* how many providers are asked, from the first on */
+    const char *incomplete_reason; /* why some jobs could not be listed; NULL: all could */
     /* The reports of all nodes, with their own jobs; NULL: the page has no such jobs */
     const struct reports *reports;
     /* Only delete jobs come in pages. The others are few, and all are on the first page. */
     uint32_t limit;
-    struct msg_job_place below; /* where the page begins; afterwards, with has_more, where the next one does */
+    struct msg_job_place resume_below; /* where the page begins; afterwards, with has_more, where the next one does */
     bool has_more;
     uint64_t scope; /* identifies this list in its cursors, so that a cursor of another list is refused */
 };

@@ -100,16 +100,16 @@ static json_t *summary_json(const struct job_view *job)
  * job->items is flat: the result of a whole slot has node 0, and the results of that slot's nodes follow it. So (slot
  * 7, node 0), (slot 7, node 1), (slot 7, node 2) become one element with two "nodes". The entry with node 0 may be
  * missing. A family is a single entry, without a slot or nodes. */
-static json_t *item_json(const struct job_view *job, uint32_t *at)
+static json_t *next_item_json(const struct job_view *job, uint32_t *next_index)
 {
-    const struct node_job_item *item = &job->items[*at];
+    const struct node_job_item *item = &job->items[*next_index];
     bool has_own_result = item->node == 0, is_family = item->family != NULL;
     if (has_own_result)
-        ++*at;
+        ++*next_index;
 
     json_t *nodes = json_array();
-    for (; *at < job->items_len; ++*at) {
-        const struct node_job_item *node_item = &job->items[*at];
+    for (; *next_index < job->items_len; ++*next_index) {
+        const struct node_job_item *node_item = &job->items[*next_index];
         if (node_item->slot != item->slot || node_item->node == 0)
             break;
         json_array_append_new(nodes, JTREE_OBJECT({"node", jtree_u64(node_item->node)},
@@ -134,8 +134,8 @@ void job_reply(struct request *req, const struct job_view *job)
     req->out.len--; /* removes the closing brace, so that "items" can be added to the object */
 
     buf_append_string(&req->out, ",\"items\":[");
-    for (uint32_t at = 0; at < job->items_len;)
-        jtree_append_take(&req->out, item_json(job, &at)); /* also writes the comma between items */
+    for (uint32_t next_index = 0; next_index < job->items_len;)
+        jtree_append_take(&req->out, next_item_json(job, &next_index)); /* also writes the comma between items */
     buf_append_string(&req->out, "]}");
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -145,7 +145,7 @@ void job_reply(struct request *req, const struct job_view *job)
 static bool is_selected(const struct job_list *list, const struct job_view *job)
 {
     if (list->filter == JOB_FILTER_OPEN)
-        return job->state == NODE_JOB_QUEUED || job->state == NODE_JOB_RUNNING || job->is_unsettled;
+        return job->state == NODE_JOB_QUEUED || job->state == NODE_JOB_RUNNING || job->awaits_purge_or_confirmation;
     return list->filter == JOB_FILTER_NONE || job->state == list->state;
 }
 
@@ -168,11 +168,12 @@ void job_list_continue(struct request *req, struct job_list *list)
     }
 
     /* All providers have run, so close the array of jobs. If there are more delete jobs, their provider has set
-     * list->below to the sort key at which the next page begins. */
+     * list->resume_below to the sort key at which the next page begins. */
     buf_printf(&req->out, "],\"more\":%s,\"next_cursor\":", list->has_more ? "true" : "false");
     if (list->has_more) {
         buf_put_u8(&req->out, '"');
-        cursor_append(&req->out, &(struct cursor){list->scope, .numbers = {list->below.major, list->below.minor}});
+        cursor_append(&req->out,
+                      &(struct cursor){list->scope, .numbers = {list->resume_below.major, list->resume_below.minor}});
         buf_put_u8(&req->out, '"');
     } else {
         buf_append_string(&req->out, "null");
@@ -181,7 +182,7 @@ void job_list_continue(struct request *req, struct job_list *list)
     /* The list may be incomplete. "unknown" has the error text of a provider that could not get its jobs, and
      * "unreachable" has the nodes that were needed for their jobs but gave no answer. */
     buf_append_string(&req->out, ",\"unknown\":");
-    jtree_append_take(&req->out, jtree_nonempty(list->unknown));
+    jtree_append_take(&req->out, jtree_nonempty(list->incomplete_reason));
     buf_append_string(&req->out, ",\"unreachable\":");
     jtree_append_take(&req->out, list->reports != NULL ? reports_unreachable_json(list->reports) : json_array());
 
@@ -221,9 +222,9 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
     /* A cursor is valid only for the same `state`. */
     list->scope = cursor_scope("jobs", /* no channel */ (struct channel){0}, state);
 
-    /* The jobs are listed newest first, and a page has those that sort below list->below. The first page begins at the
+    /* The jobs are listed newest first, and a page has those that sort below list->resume_below. The first page begins at the
      * top; a cursor replaces this value. */
-    list->below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
+    list->resume_below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
 
     /* Every caller gets the delete jobs, whose provider is the first. */
     list->providers_count = PROVIDER_DELETES + 1;
@@ -238,7 +239,7 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
 
     err = cursor_parse(cursor_text, list->scope, &req->arena, &cursor, why);
     if (err == OK)
-        list->below = (struct msg_job_place){cursor.numbers[0], cursor.numbers[1]};
+        list->resume_below = (struct msg_job_place){cursor.numbers[0], cursor.numbers[1]};
     return err;
 }
 

@@ -27,11 +27,11 @@ struct balance {
     uint32_t started_count; /* number of moves that were started */
 };
 
-/* Returns move number `at` of the plan as JSON, with its error if it has failed. A dry run omits "done". */
-static json_t *move_json(const struct balance *balance, uint32_t at)
+/* Returns one move of the plan as JSON, with its error if it has failed. A dry run omits "done". */
+static json_t *move_json(const struct balance *balance, uint32_t move_index)
 {
-    const struct node_leader_move *move = &balance->plan.moves[at];
-    const struct result *result = &balance->results[at];
+    const struct node_leader_move *move = &balance->plan.moves[move_index];
+    const struct result *result = &balance->results[move_index];
     json_t *json =
         JTREE_OBJECT({"slot", jtree_u64(move->slot)}, {"from", jtree_u64(move->from)}, {"to", jtree_u64(move->to)},
                      {"done", balance->is_dry_run ? NULL : json_boolean(result->err == OK)});
@@ -79,13 +79,13 @@ static void on_batch_done(struct request *req)
 {
     struct balance *balance = req->state;
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        /* This batch is the last calls_count of the moves started so far. `at` is the move's index in the plan. */
-        uint32_t at = balance->started_count - req->calls_count + i;
-        balance->results[at] = (struct result){req->calls[i].err, req->calls[i].why};
+        /* This batch is the last calls_count of the moves started so far. */
+        uint32_t move_index = balance->started_count - req->calls_count + i;
+        balance->results[move_index] = (struct result){req->calls[i].err, req->calls[i].why};
 
         /* The plan's numbers of leaders per node assume that all moves succeed. Correct them for the reply. */
         if (req->calls[i].err != OK)
-            uncount_failed_move(&balance->plan, &balance->plan.moves[at]);
+            uncount_failed_move(&balance->plan, &balance->plan.moves[move_index]);
     }
 
     if (balance->started_count == balance->plan.moves_count)

@@ -38,7 +38,7 @@ static const struct slot_gauge slot_gauges[] = {
 };
 
 /* The deletes that one node has not applied yet, summed over the slots that this node leads. */
-struct pending {
+struct delete_backlog {
     node_id node;
     uint64_t count, oldest_ms; /* oldest_ms: when the oldest missing record was written; 0: none */
     bool is_unknown;           /* the records cannot be read */
@@ -50,10 +50,10 @@ struct sums {
     uint64_t led, without_leader, at_risk, amnesia, quarantined, undecided;
     uint64_t lagging;                                           /* replicas for which is_lagging holds */
     uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1]; /* replicas by state, and by last comparison */
-    struct pending pending[NODE_MEMBERS_MAX];
-    uint32_t pending_count;
-    /* may_wait: reads may block on the disk. is_incomplete: a read was skipped because it would have blocked */
-    bool may_wait, is_incomplete;
+    struct delete_backlog backlogs[NODE_MEMBERS_MAX];
+    uint32_t backlogs_count;
+    /* may_read_disk: reads may block on the disk. has_skipped_disk_read: a read was skipped because it would have blocked */
+    bool may_read_disk, has_skipped_disk_read;
 };
 
 static const char *const state_names[] = {[NODE_PROBE] = "probe",
@@ -64,18 +64,18 @@ static const char *const state_names[] = {[NODE_PROBE] = "probe",
 static const char *const checked_names[] = {
     [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
 
-/* Returns the entry for a node in sums->pending, and adds it if it is new. Returns NULL if the array is full. */
-static struct pending *find_or_add_pending(struct sums *sums, node_id node)
+/* Returns the entry for a node in sums->backlogs, and adds it if it is new. Returns NULL if the array is full. */
+static struct delete_backlog *find_or_add_backlog(struct sums *sums, node_id node)
 {
-    for (uint32_t i = 0; i < sums->pending_count; i++)
-        if (sums->pending[i].node == node)
-            return &sums->pending[i];
-    if (sums->pending_count == NODE_MEMBERS_MAX)
+    for (uint32_t i = 0; i < sums->backlogs_count; i++)
+        if (sums->backlogs[i].node == node)
+            return &sums->backlogs[i];
+    if (sums->backlogs_count == NODE_MEMBERS_MAX)
         return NULL;
 
-    struct pending *pending = &sums->pending[sums->pending_count++];
-    *pending = (struct pending){.node = node};
-    return pending;
+    struct delete_backlog *backlog = &sums->backlogs[sums->backlogs_count++];
+    *backlog = (struct delete_backlog){.node = node};
+    return backlog;
 }
 
 /* For the metrics deletes_pending*: counts the deletes that one replica of a slot has not applied yet, and adds them to
@@ -83,33 +83,34 @@ static struct pending *find_or_add_pending(struct sums *sums, node_id node)
 static void add_pending_deletes(struct node *node, const struct node_slot *slot, const struct node_replica *replica,
                                 struct sums *sums)
 {
-    struct pending *pending = find_or_add_pending(sums, replica->node); /* NULL: too many nodes */
-    if (pending == NULL || replica->applied_index >= slot->applied_index)
+    struct delete_backlog *backlog = find_or_add_backlog(sums, replica->node); /* NULL: too many nodes */
+    if (backlog == NULL || replica->applied_index >= slot->applied_index)
         return;
 
     /* An empty delete log has nothing to count. But delete_log_count is also 0 if it could not be read from the store
      * (has_counts is false). The node's total is then unknown. */
-    pending->is_unknown |= !slot->has_counts;
+    backlog->is_unknown |= !slot->has_counts;
     if (slot->delete_log_count == 0)
         return;
 
     /* To keep GET /metrics cheap, at most HTTP_SCRAPE_MAX_DELETES records are counted for a node. But the age of the
      * oldest pending delete must cover all slots. So one record is read even if there is no room to count it. */
-    uint64_t room = HTTP_SCRAPE_MAX_DELETES - pending->count;
-    uint64_t max = MAX(room, 1);
+    uint64_t countable_max = HTTP_SCRAPE_MAX_DELETES - backlog->count;
+    uint64_t read_max = MAX(countable_max, 1);
     uint64_t count = 0, oldest_ms = 0;
-    enum err err = node_count_deletes(node, slot->slot, replica->applied_index, max, sums->may_wait, &count, &oldest_ms,
-                                      /* why */ NULL);
+    enum err err =
+        node_count_deletes(node, slot->slot, replica->applied_index, read_max, sums->may_read_disk, &count, &oldest_ms,
+                           /* why */ NULL);
     if (err != OK) {
         /* ERR_WOULD_WAIT: the records are only on disk. metrics_write_slots may then retry on another thread. */
-        sums->is_incomplete |= err == ERR_WOULD_WAIT;
-        pending->is_unknown = true; /* the metrics of this replica are left out */
+        sums->has_skipped_disk_read |= err == ERR_WOULD_WAIT;
+        backlog->is_unknown = true; /* the metrics of this replica are left out */
         return;
     }
 
-    pending->count += MIN(count, room);
-    if (count > 0 && (pending->oldest_ms == 0 || oldest_ms < pending->oldest_ms))
-        pending->oldest_ms = oldest_ms;
+    backlog->count += MIN(count, countable_max);
+    if (count > 0 && (backlog->oldest_ms == 0 || oldest_ms < backlog->oldest_ms))
+        backlog->oldest_ms = oldest_ms;
 }
 
 /* Returns whether the replica counts as too far behind its leader, for the metric replica_lag_count. */
@@ -197,7 +198,7 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
     for (uint32_t i = 0; i < cluster->peers_count; i++)
-        (void)find_or_add_pending(sums, cluster->peers[i].id); /* adds the node, so that it is reported with 0 */
+        (void)find_or_add_backlog(sums, cluster->peers[i].id); /* adds the node, so that it is reported with 0 */
     uint64_t now_ms = node_time_ms(http_node(req->http));
 
     metrics_head(out, prefix, "peer_up", "gauge", "1 if this node has heard from the other node recently.");
@@ -207,20 +208,20 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
 
     metrics_head(out, prefix, "deletes_pending", "gauge",
                  "Deletes in slots led by this node that a replica has not reported as applied. Counts up to 1000.");
-    for (uint32_t i = 0; i < sums->pending_count; i++)
-        if (!sums->pending[i].is_unknown)
-            buf_printf(out, "%sdeletes_pending{replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, sums->pending[i].node,
-                       sums->pending[i].count);
+    for (uint32_t i = 0; i < sums->backlogs_count; i++)
+        if (!sums->backlogs[i].is_unknown)
+            buf_printf(out, "%sdeletes_pending{replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, sums->backlogs[i].node,
+                       sums->backlogs[i].count);
 
     metrics_head(out, prefix, "deletes_pending_oldest_seconds", "gauge",
                  "Age of the oldest pending delete (see deletes_pending); 0 if there is none.");
-    for (uint32_t i = 0; i < sums->pending_count; i++) {
-        uint64_t oldest_ms = sums->pending[i].oldest_ms;
+    for (uint32_t i = 0; i < sums->backlogs_count; i++) {
+        uint64_t oldest_ms = sums->backlogs[i].oldest_ms;
         uint64_t age_ms = oldest_ms == 0 || oldest_ms > now_ms ? 0 : now_ms - oldest_ms;
-        if (sums->pending[i].is_unknown)
+        if (sums->backlogs[i].is_unknown)
             continue;
         buf_printf(out, "%sdeletes_pending_oldest_seconds{replica=\"%" PRIu64 "\"} %" PRIu64 ".%03" PRIu64 "\n", prefix,
-                   sums->pending[i].node, age_ms / 1000, age_ms % 1000);
+                   sums->backlogs[i].node, age_ms / 1000, age_ms % 1000);
     }
 }
 
@@ -290,7 +291,7 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     uint32_t slots_count = node_slot_count(node);
     struct node_slot *slots = arena_alloc(&req->arena, slots_count * sizeof(*slots));
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
-    sums->may_wait = req->is_long; /* is_long: this runs on a thread that may wait for the disk */
+    sums->may_read_disk = req->is_long; /* is_long: this runs on a thread that may wait for the disk */
 
     /* On the event loop, a value that is only on disk cannot be read. Normally this function then returns false, to be
      * retried on a disk-read thread. But if the disk is slow, a retry would delay the whole reply, so the value is left
@@ -301,13 +302,13 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     for (uint32_t i = 0; i < slots_count; i++) {
         memset(&slots[i], 0, sizeof(slots[i]));
         slots[i].slot = i;
-        bool exists = sums->may_wait ? node_get_slot(node, i, &slots[i]) : node_try_get_slot(node, i, &slots[i]);
+        bool exists = sums->may_read_disk ? node_get_slot(node, i, &slots[i]) : node_try_get_slot(node, i, &slots[i]);
         if (!exists) /* only for a slot number that is out of range */
             slots[i].replicas_count = 0;
         add_slot(req, &slots[i], sums);
 
         /* Retry if the slot's delete records or its counts could not be read. */
-        if (may_retry && (sums->is_incomplete || !slots[i].has_counts))
+        if (may_retry && (sums->has_skipped_disk_read || !slots[i].has_counts))
             return false;
     }
 

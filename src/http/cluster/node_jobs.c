@@ -77,7 +77,7 @@ static bool take_answer_or_reply_error(struct request *req, struct bytes *ret_an
 }
 
 /* Runs when the owner has answered a request to show or cancel a job. Replies with the job that it has returned. */
-static void on_owner_showed(struct request *req)
+static void on_owner_returned_job(struct request *req)
 {
     struct why why = {.err = OK};
     struct bytes answer;
@@ -123,7 +123,7 @@ void node_jobs_show(struct request *req, uint64_t owner)
     struct node_job job;
 
     if (is_other_node(req, owner))
-        ask_owner(req, owner, NODE_JOB_ASK_GET, req->name, on_owner_showed);
+        ask_owner(req, owner, NODE_JOB_ASK_GET, req->name, on_owner_returned_job);
     else if (node_get_job(node, req->name, &req->arena, &job, &why) != OK)
         reply_problem(req, why.err, &why);
     else
@@ -135,7 +135,7 @@ void node_jobs_cancel(struct request *req, uint64_t owner)
     struct why why = {.err = OK};
 
     if (is_other_node(req, owner))
-        ask_owner(req, owner, NODE_JOB_ASK_CANCEL, req->name, on_owner_showed);
+        ask_owner(req, owner, NODE_JOB_ASK_CANCEL, req->name, on_owner_returned_job);
     else if (node_cancel_job(http_node(req->http), req->name, &why) != OK)
         reply_problem(req, why.err, &why);
     else
@@ -144,7 +144,7 @@ void node_jobs_cancel(struct request *req, uint64_t owner)
 
 /* Runs when the reports of all nodes have been collected. Adds their jobs to the list, and passes the list to the
  * provider of the next kind of jobs. */
-static void list_reported(struct request *req, const struct reports *reports)
+static void list_reported_jobs(struct request *req, const struct reports *reports)
 {
     struct job_list *list = reports->arg;
     list->reports = reports; /* for the unreachable nodes in the reply */
@@ -163,7 +163,7 @@ static void list_reported(struct request *req, const struct reports *reports)
 
 void node_jobs_list(struct request *req, struct job_list *list)
 {
-    reports_collect(req, list_reported, list);
+    reports_collect(req, list_reported_jobs, list);
 }
 
 /* ---- starting jobs --------------------------------------------------------------------------- */

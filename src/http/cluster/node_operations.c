@@ -128,7 +128,7 @@ static struct node_placement *take_placement(struct node_call *call)
     return placement;
 }
 
-struct node_placement *node_operations_take(struct request *req)
+struct node_placement *node_operations_take_placement_or_reply(struct request *req)
 {
     struct node_placement *placement = take_placement(&req->call);
     if (placement == NULL)
@@ -136,7 +136,7 @@ struct node_placement *node_operations_take(struct request *req)
     return placement;
 }
 
-uint64_t node_operations_revision(const struct request *req)
+uint64_t node_operations_answered_revision(const struct request *req)
 {
     struct node_placement *placement = decode_placement(&req->call);
     uint64_t revision = placement == NULL ? 0 : placement->revision;
@@ -164,10 +164,10 @@ static const struct node_operation *operation_at(const struct node_placement *pl
  * the operation. */
 static void reply_with_operation(struct request *req)
 {
-    struct node_placement *placement = node_operations_take(req);
+    struct node_placement *placement = node_operations_take_placement_or_reply(req);
     const struct node_operation *operation;
     if (placement == NULL)
-        return; /* the call has failed, and node_operations_take has replied */
+        return; /* the call has failed, and node_operations_take_placement_or_reply has replied */
 
     for (uint32_t i = 0; (operation = operation_at(placement, i)) != NULL; i++)
         if (operation->revision == req->number)
@@ -185,7 +185,7 @@ static void reply_with_operation(struct request *req)
     free(placement);
 }
 
-void node_operations_ask(struct request *req, request_handler *next)
+void node_operations_fetch_placement(struct request *req, request_handler *next)
 {
     request_prepare_call(req, &req->call, NODE_CALL_PLACEMENT, /* slot */ 0);
     request_wait_calls(req, &req->call, 1, next);
@@ -194,7 +194,7 @@ void node_operations_ask(struct request *req, request_handler *next)
 void node_operations_show(struct request *req, uint64_t revision)
 {
     req->number = revision;
-    node_operations_ask(req, reply_with_operation);
+    node_operations_fetch_placement(req, reply_with_operation);
 }
 
 void node_operations_cancel(struct request *req, uint64_t revision)
@@ -218,7 +218,7 @@ static void add_to_list(struct request *req)
     struct node_placement *placement = take_placement(&req->call);
     const struct node_operation *operation;
     if (placement == NULL)
-        list->unknown = req->call.why.text;
+        list->incomplete_reason = req->call.why.text;
 
     for (uint32_t i = 0; placement != NULL && (operation = operation_at(placement, i)) != NULL; i++) {
         struct job_view view = view_of(req, operation);
@@ -232,5 +232,5 @@ static void add_to_list(struct request *req)
 void node_operations_list(struct request *req, struct job_list *list)
 {
     req->state = list;
-    node_operations_ask(req, add_to_list);
+    node_operations_fetch_placement(req, add_to_list);
 }

@@ -63,7 +63,7 @@ static json_t *placement_json(const struct node_placement *placement, const char
  * that change runs, the header Location names its job, so that the client can follow it. */
 static void reply_with_placement(struct request *req, int status)
 {
-    struct node_placement *placement = node_operations_take(req);
+    struct node_placement *placement = node_operations_take_placement_or_reply(req);
     if (placement == NULL)
         return;
 
@@ -88,7 +88,7 @@ static void on_change_answered(struct request *req)
 {
     struct node_cluster *cluster = req->state;
     node_get_cluster(http_node(req->http), cluster);
-    bool is_behind = req->call.err == OK && cluster->revision < node_operations_revision(req);
+    bool is_behind = req->call.err == OK && cluster->revision < node_operations_answered_revision(req);
     if (is_behind && request_wait_seen(req, on_change_answered))
         return;
     reply_with_placement(req, 202);
@@ -192,7 +192,7 @@ void nodes_remove_run(struct request *req)
 /* GET /v1/admin/placement */
 void placement_run(struct request *req)
 {
-    node_operations_ask(req, on_placement_answered);
+    node_operations_fetch_placement(req, on_placement_answered);
 }
 
 /* Starts a change of the whole cluster. Every change must name a valid node, so this node's id is a placeholder. */

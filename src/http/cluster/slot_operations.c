@@ -24,9 +24,9 @@ struct failure {
 /* The state of a request that compacts or collects. */
 struct slot_operation {
     enum node_call_kind kind;
-    void (*write)(struct buf *out, uint32_t slot, const struct node_admin *admin); /* appends a slot's result */
-    uint64_t through_index, keep;                                                  /* for COMPACT */
-    bool force_floor;                                                              /* for COLLECT */
+    void (*write_result)(struct buf *out, uint32_t slot, const struct node_admin *admin); /* appends a slot's result */
+    uint64_t through_index, keep;                                                         /* for COMPACT */
+    bool force_floor;                                                                     /* for COLLECT */
     bool is_one_slot;
     uint32_t next_slot, end_slot; /* the slots from next_slot to end_slot - 1 have not been started */
     struct failure *failures;     /* in arena */
@@ -93,7 +93,7 @@ static void on_batch_done(struct request *req)
 
         /* call->admin is the slot's result. Write it as the next item of the reply. */
         assert(call->admin != NULL);
-        operation->write(&req->out, call->slot, call->admin);
+        operation->write_result(&req->out, call->slot, call->admin);
         free(call->admin);
     }
 
@@ -147,7 +147,7 @@ void compact_log_run(struct request *req)
     const struct jvalue *body = NULL;
     struct slot_operation *operation = arena_zero(&req->arena, sizeof(*operation));
     operation->kind = NODE_CALL_COMPACT;
-    operation->write = write_compacted;
+    operation->write_result = write_compacted;
 
     uint64_t slot = 0, slots = node_slot_count(http_node(req->http));
     enum err err = json_fields_parse(req, &body, &why);
@@ -177,7 +177,7 @@ void collect_delete_log_run(struct request *req)
     uint32_t slots = node_slot_count(http_node(req->http));
     struct slot_operation *operation = arena_zero(&req->arena, sizeof(*operation));
     operation->kind = NODE_CALL_COLLECT;
-    operation->write = write_collected;
+    operation->write_result = write_collected;
 
     uint64_t slot = 0;
     enum err err = json_fields_parse(req, &body, &why);

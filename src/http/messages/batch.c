@@ -34,7 +34,7 @@ enum {
 /* Messages of one channel that share a struct command_part. */
 struct part {
     struct channel channel;
-    uint32_t slot_group;                    /* index in batch_request.groups */
+    uint32_t group_index;                   /* index in batch_request.groups */
     struct message_input *conditional_item; /* the message with expected_last_seq, or NULL */
     bool is_closed;                         /* the channel's next message must start a new part */
     uint32_t messages_count, filled_count;  /* filled_count: how many of them are in `messages` so far */
@@ -51,7 +51,7 @@ struct slot_group {
 };
 
 struct batch_request {
-    bool with_channel, is_atomic, is_dry_run;
+    bool messages_name_channel, is_atomic, is_dry_run;
     struct etag if_match; /* allowed only for an atomic batch, which has a single part */
     struct message_input *items;
     uint32_t items_count, items_capacity;
@@ -79,11 +79,11 @@ static void resize_items(struct request *req, struct batch_request *batch, uint3
 }
 
 /* Returns an empty batch. part_table is large, and stays uninitialised until group_items fills it. */
-static struct batch_request *batch_new(struct request *req, bool with_channel, uint32_t capacity)
+static struct batch_request *batch_new(struct request *req, bool messages_name_channel, uint32_t capacity)
 {
     struct batch_request *batch = arena_alloc(&req->arena, sizeof(*batch));
     memset(batch, 0, offsetof(struct batch_request, part_table));
-    batch->with_channel = with_channel;
+    batch->messages_name_channel = messages_name_channel;
     resize_items(req, batch, capacity);
     return batch;
 }
@@ -96,9 +96,8 @@ static struct message_input *batch_add(struct request *req, struct batch_request
     return &batch->items[batch->items_count++];
 }
 
-/* Parses a body of the form {"messages":[...]}. An invalid message is not an error here: its item records the error.
- * with_channel: each message names its channel. */
-static enum err read_json_batch(struct request *req, bool with_channel, struct batch_request **ret_batch,
+/* Parses a body of the form {"messages":[...]}. An invalid message is not an error here: its item records the error. */
+static enum err read_json_batch(struct request *req, bool messages_name_channel, struct batch_request **ret_batch,
                                 struct why *why)
 {
     const struct jvalue *body;
@@ -112,10 +111,10 @@ static enum err read_json_batch(struct request *req, bool with_channel, struct b
     if (messages->count > HTTP_BATCH_MAX_MESSAGES)
         return too_many_messages(why);
 
-    struct batch_request *batch = batch_new(req, with_channel, messages->count);
+    struct batch_request *batch = batch_new(req, messages_name_channel, messages->count);
     *ret_batch = batch;
     for (const struct jvalue *value = messages->first; value != NULL; value = value->next)
-        (void)message_input_read_json(req, value, with_channel, batch_add(req, batch));
+        (void)message_input_read_json(req, value, messages_name_channel, batch_add(req, batch));
     return OK;
 }
 
@@ -144,13 +143,13 @@ static bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_
 }
 
 /* Parses a body with one JSON message on each line. An invalid message is not an error here: its item records the
- * error. with_channel: each message names its channel. */
-static enum err read_ndjson_batch(struct request *req, bool with_channel, struct batch_request **ret_batch,
+ * error. */
+static enum err read_ndjson_batch(struct request *req, bool messages_name_channel, struct batch_request **ret_batch,
                                   struct why *why)
 {
     uint32_t line_number = 0;
     struct bytes rest = req->body, line;
-    struct batch_request *batch = batch_new(req, with_channel, BATCH_FIRST_CAPACITY);
+    struct batch_request *batch = batch_new(req, messages_name_channel, BATCH_FIRST_CAPACITY);
     *ret_batch = batch;
 
     while (batch_take_line(&rest, &line, &line_number)) {
@@ -161,7 +160,7 @@ static enum err read_ndjson_batch(struct request *req, bool with_channel, struct
         /* Only the members of the message are inspected, so the parsed tree needs only one level below its root. */
         if (jvalue_parse(line, /* node_depth */ 1, &req->arena, &value, why) != OK)
             return why_wrap(why, "input line %u", line_number);
-        (void)message_input_read_json(req, value, with_channel, batch_add(req, batch));
+        (void)message_input_read_json(req, value, messages_name_channel, batch_add(req, batch));
     }
     return OK;
 }
@@ -199,12 +198,12 @@ static void assign_part(struct batch_request *batch, struct message_input *item,
      * expected_last_seq is not met, its whole part fails. So a message with that condition gets a new part, which is
      * closed to later messages. An atomic batch needs no such split, because it fails as a whole anyway. */
     bool stands_alone = item->has_expected_last_seq && !batch->is_atomic;
-    bool is_new = part_index == NO_INDEX || batch->parts[part_index].is_closed || stands_alone;
-    if (is_new) {
+    bool starts_new_part = part_index == NO_INDEX || batch->parts[part_index].is_closed || stands_alone;
+    if (starts_new_part) {
         part_index = (uint16_t)batch->parts_count++;
         batch->part_table[table_index] = part_index;
         uint32_t group = find_or_add_group(batch, groups_by_slot, item->slot);
-        batch->parts[part_index] = (struct part){.channel = item->channel, .slot_group = group};
+        batch->parts[part_index] = (struct part){.channel = item->channel, .group_index = group};
         batch->groups[group].parts_count++;
         if (item->has_expected_last_seq) {
             batch->parts[part_index].conditional_item = item;
@@ -212,14 +211,14 @@ static void assign_part(struct batch_request *batch, struct message_input *item,
         }
     }
 
-    struct slot_group *group = &batch->groups[batch->parts[part_index].slot_group];
+    struct slot_group *group = &batch->groups[batch->parts[part_index].group_index];
     item->part = part_index;
     batch->parts[part_index].messages_count++;
     group->messages_count++;
 
-    /* Estimate the size of the command, for check_command_sizes. */
+    /* Estimate the size of the command, for check_command_sizes_or_reply. */
     group->bytes += fields_len(message_fields(&item->message)) + HTTP_MESSAGE_OVERHEAD_BYTES;
-    if (is_new)
+    if (starts_new_part)
         group->bytes += item->channel.id.len + HTTP_MESSAGE_OVERHEAD_BYTES;
 }
 
@@ -245,8 +244,8 @@ static void group_items(struct request *req, struct batch_request *batch)
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         struct part *part = &batch->parts[i];
         part->messages = arena_alloc(&req->arena, part->messages_count * sizeof(*part->messages));
-        part->first_index = placed_counts[part->slot_group];
-        placed_counts[part->slot_group] += part->messages_count;
+        part->first_index = placed_counts[part->group_index];
+        placed_counts[part->group_index] += part->messages_count;
     }
 
     /* Copy each message into its part, and note where its result will be. */
@@ -268,11 +267,12 @@ static void group_items(struct request *req, struct batch_request *batch)
 }
 
 /* Writes the parts of a group to parts, an array of group->parts_count items. */
-static void list_parts(const struct batch_request *batch, const struct slot_group *group, struct command_part *parts)
+static void fill_command_parts(const struct batch_request *batch, const struct slot_group *group,
+                               struct command_part *parts)
 {
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         const struct part *part = &batch->parts[i];
-        if (&batch->groups[part->slot_group] != group)
+        if (&batch->groups[part->group_index] != group)
             continue;
         *parts++ = (struct command_part){
             .channel = part->channel,
@@ -288,7 +288,7 @@ static void list_parts(const struct batch_request *batch, const struct slot_grou
 static struct blob *encode_group(struct request *req, const struct batch_request *batch, const struct slot_group *group)
 {
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
-    list_parts(batch, group, parts);
+    fill_command_parts(batch, group, parts);
 
     /* If-Match, if there is one, goes into the first part. It is allowed only in an atomic batch, which has no other
      * part. */
@@ -314,7 +314,7 @@ static enum err outcome_of(const struct batch_request *batch, const struct messa
     }
 
     /* The message was sent. If its command has failed as a whole, the message has that error. */
-    const struct slot_group *group = &batch->groups[batch->parts[item->part].slot_group];
+    const struct slot_group *group = &batch->groups[batch->parts[item->part].group_index];
     const struct node_call *call = group->call;
     if (call->err != OK) {
         *ret_why = &call->why;
@@ -349,7 +349,7 @@ static bool batch_write_result(struct request *req, const struct batch_request *
         jwrite_member_u64(&req->out, "message_seq", 0);
     } else if (err == OK) {
         jwrite_member_u64(&req->out, "status", result->duplicate ? 200 : 201);
-        message_input_write_result(&req->out, item, batch->with_channel, result);
+        message_input_write_result(&req->out, item, batch->messages_name_channel, result);
     } else {
         reply_problem_members(&req->out, err, why);
         if (item->message.client_msg_no.len > 0)
@@ -447,19 +447,19 @@ static bool refuse_if_any_failed(struct request *req, const struct batch_request
  * handle an error status better than a 200 in which every message has failed. */
 static bool refuse_if_all_calls_failed(struct request *req)
 {
-    const struct node_call *worst = NULL;
+    const struct node_call *reported_call = NULL;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         if (req->calls[i].err == OK)
             return false;
 
         /* Prefer an error that leaves the outcome unknown: the client must learn that messages may have been stored. */
-        if (worst == NULL || err_kind(req->calls[i].err) == ERR_KIND_UNKNOWN)
-            worst = &req->calls[i];
+        if (reported_call == NULL || err_kind(req->calls[i].err) == ERR_KIND_UNKNOWN)
+            reported_call = &req->calls[i];
     }
 
-    if (worst == NULL)
+    if (reported_call == NULL)
         return false;
-    reply_call_error(req, worst);
+    reply_call_error(req, reported_call);
     return true;
 }
 
@@ -501,7 +501,7 @@ static void reply_after_commands(struct request *req)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 /* Returns whether the batch may be sent as an atomic one. If not, it has replied with the error. */
-static bool check_atomic(struct request *req, const struct batch_request *batch)
+static bool check_atomic_or_reply(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->items_count; i++) {
         const struct message_input *item = &batch->items[i];
@@ -600,7 +600,7 @@ static enum err read_if_match_header(struct request *req, struct batch_request *
 }
 
 /* Returns whether each slot's command fits into a log entry. If not, it has replied with the error. */
-static bool check_command_sizes(struct request *req, const struct batch_request *batch)
+static bool check_command_sizes_or_reply(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->groups_count; i++) {
         uint64_t bytes = batch->groups[i].bytes + ESTIMATE_MARGIN_BYTES;
@@ -630,8 +630,8 @@ static void send_commands(struct request *req, struct batch_request *batch)
 }
 
 /* Handles a request with a batch: parses and checks all messages, groups them by slot, and sends a command to each
- * slot. with_channel: each message names its channel. Otherwise the path names it. */
-static void start_batch(struct request *req, bool with_channel)
+ * slot. messages_name_channel: each message names its channel. Otherwise the path names it. */
+static void start_batch(struct request *req, bool messages_name_channel)
 {
     struct why why = {.err = OK};
     struct batch_request *batch = NULL;
@@ -640,8 +640,8 @@ static void start_batch(struct request *req, bool with_channel)
     if (err == OK)
         err = query_bool(&req->query, "dry_run", &is_dry_run, &why);
     if (err == OK)
-        err = req->body_form == BODY_IS_NDJSON ? read_ndjson_batch(req, with_channel, &batch, &why)
-                                               : read_json_batch(req, with_channel, &batch, &why);
+        err = req->body_form == BODY_IS_NDJSON ? read_ndjson_batch(req, messages_name_channel, &batch, &why)
+                                               : read_json_batch(req, messages_name_channel, &batch, &why);
     if (err == OK)
         err = read_if_match_header(req, batch, is_atomic, &why);
     if (err != OK) {
@@ -652,7 +652,7 @@ static void start_batch(struct request *req, bool with_channel)
     req->state = batch;
     batch->is_atomic = is_atomic;
     batch->is_dry_run = is_dry_run;
-    if (is_atomic && !check_atomic(req, batch))
+    if (is_atomic && !check_atomic_or_reply(req, batch))
         return;
 
     /* An import must not advance past an invalid message. A dry run advances no import, so it needs no such check. */
@@ -667,7 +667,7 @@ static void start_batch(struct request *req, bool with_channel)
             return;
     }
 
-    if (!check_command_sizes(req, batch))
+    if (!check_command_sizes_or_reply(req, batch))
         return;
     if (is_dry_run || batch->groups_count == 0)
         reply_results(req, batch); /* there is nothing to send */
@@ -678,11 +678,11 @@ static void start_batch(struct request *req, bool with_channel)
 /* Handles POST .../messages:batch, for the channel in the path. */
 void batch_channel_run(struct request *req)
 {
-    start_batch(req, /* with_channel */ false);
+    start_batch(req, /* messages_name_channel */ false);
 }
 
 /* Handles POST /v1/messages:batch, in which each message names its channel. */
 void batch_run(struct request *req)
 {
-    start_batch(req, /* with_channel */ true);
+    start_batch(req, /* messages_name_channel */ true);
 }
