@@ -9,7 +9,7 @@
  * Step 2 asks all slots for their parts of these candidates, and lists those that match the client's filter.
  *
  * Terms:
- * - A place is the sort key of a job. The list goes from high places to low ones, and continues below list->resume_below.
+ * - A place is the sort key of a job. The list goes from high places to low ones.
  * - The horizon is the lowest place that a round covers. Below it, a slot may have jobs that it has not sent yet.
  * - A job is held if a legal hold has kept some of its messages, and purged when the deleted bytes have left all files.
  * - A consumer is an outside reader of changes. A job is confirmed when all consumers have processed its deletes.
@@ -39,9 +39,8 @@ struct delete_job_listing {
     struct job_list *list;
     enum msg_jobs_list source; /* which of its lists of jobs each slot takes the candidates from */
     struct consumers consumers;
-    bool has_consumers; /* false: slot 0 could not be read */
-    uint32_t rounds_count, examined_count,
-        listed_count; /* totals for this page: rounds, candidates, and jobs in the reply */
+    bool has_consumers;                                  /* false: slot 0 could not be read */
+    uint32_t rounds_count, examined_count, listed_count; /* of this page: rounds, candidates, and listed jobs */
 
     /* The state of the current round. The candidates are sorted, highest place first. No job is missing from them
      * between list->resume_below and `horizon`. Below the horizon, some may be. */
@@ -100,7 +99,7 @@ static int compare_highest_first(const void *a, const void *b)
 }
 
 /* Merges the jobs that one slot has offered in step 1 into listing->candidates. The candidates stay sorted, highest
- * place first, and at most MSG_JOBS_PAGE_MAX of them are kept. */
+ * place first. The array has room for two pages during the merge, but at most one page (MSG_JOBS_PAGE_MAX) is kept. */
 static void add_candidates(struct request *req, struct delete_job_listing *listing, const struct msg_delete_jobs *page)
 {
     /* Several slots can offer the same job. Add only those that are new. */
@@ -114,8 +113,8 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
     }
     qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), compare_highest_first);
 
-    /* The slot has more jobs below page->last, the place at which its answer ends. If this round listed lower
-     * candidates from other slots, it would skip those jobs. So the round must end at page->last or above. */
+    /* Suppose that this slot has sent the places 90 to 70, and has more jobs, while another slot has sent 60. To list
+     * 60 now would skip a job that this slot has at 65. So the round must not go below 70, where this page ends. */
     if (page->more)
         raise_horizon(listing, page->last);
 
@@ -173,8 +172,8 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
     if (!job_sum_is_visible(reading, job) || job_sum_is_state_unknown(reading, job))
         return;
 
-    /* job_list_add applies the filter. For the filter "open", it must know whether the job still waits to be purged or
-     * confirmed: is_unsettled. A cancelled job waits for neither. */
+    /* job_list_add applies the filter. The filter "open" also selects a job that has ended but is not yet purged and
+     * confirmed, unless the job was cancelled. */
     struct job_view view = job_sum_view(reading, job);
     bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
     view.awaits_purge_or_confirmation = view.state != NODE_JOB_CANCELLED && !is_settled;
@@ -187,7 +186,10 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
         listing->listed_count++;
 }
 
-/* Ends a round that has examined the first examined_count candidates. Then ends the page, or begins another round. */
+/* Ends a round that has examined the first examined_count candidates. Then begins another round, or ends the page by
+ * calling job_list_continue, which goes on to the reply.
+ *
+ * A round begins only while the page has room. So if it has candidates, examined_count is at least 1. */
 static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined_count)
 {
     struct job_list *list = listing->list;
@@ -203,7 +205,7 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
 
     bool is_page_done = !list->has_more || listing->listed_count == list->limit;
     bool has_reached_work_limit = listing->rounds_count == ROUNDS_MAX || listing->examined_count >= EXAMINED_MAX;
-    bool has_failed = list->incomplete_reason != NULL; /* a slot could not be read */
+    bool has_failed = list->incomplete_reason != NULL;
     if (is_page_done || has_reached_work_limit || has_failed)
         job_list_continue(req, list);
     else
@@ -246,9 +248,9 @@ static void begin_round(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
 
-    /* listing->source is the index of jobs that suits the client's filter. Every job is created in slot 0 and then
-     * spreads to the other slots. So slot 0 alone knows all jobs (NEWEST), and those that may not have spread
-     * everywhere (PARTIAL). The other indexes select jobs by their state, which differs from slot to slot. */
+    /* Every job is created in slot 0 first, and then in the other slots. So slot 0 is enough for the index of all jobs
+     * (NEWEST), and for the index of jobs that some slot may lack (PARTIAL). The other indexes select jobs by the state
+     * of their part, which differs from slot to slot. */
     bool needs_all_slots = listing->source != MSG_JOBS_NEWEST && listing->source != MSG_JOBS_PARTIAL;
     listing->candidates_count = 0;
     listing->has_horizon = false;
@@ -282,9 +284,11 @@ static void on_consumers_read(struct request *req)
     begin_round(req);
 }
 
-/* A slot can offer candidates from several lists of jobs. Returns one that has every job that the client's filter
- * selects; it may have other jobs too. For example, a job has failed if it did not begin in all slots, and
- * MSG_JOBS_PARTIAL has all jobs that some slot may lack. */
+/* Chooses the index of jobs from which the slots offer candidates. It must have every job that the client's filter
+ * selects. It may have other jobs too, because step 2 filters again.
+ *
+ * A job is "running" until all replicas have applied its end, so it is in UNAPPLIED. A job has "failed" if it did not
+ * begin in all slots, so it is in PARTIAL. NEWEST has all jobs. */
 static enum msg_jobs_list source_for(const struct job_list *list)
 {
     if (list->filter == JOB_FILTER_OPEN)

@@ -194,20 +194,22 @@ static bool may_have_expired(const struct job_reading *reading, const struct job
     return job->has_old_part || job->sample.began_ms < node_kept_from_ms(http_node(reading->req->http));
 }
 
-/* A job that some slots lack is normally shown as failed. But each slot removes its record of an old job at a slightly
- * different time. So that such a job does not seem to have failed, it is hidden from the first removal on. */
+/* A slot can lack a job for two reasons. If the job never began there, clients must see it, as failed. If the slot's
+ * record has expired, the job must not look failed, so it is hidden, although other slots still have their records. */
 bool job_sum_is_visible(const struct job_reading *reading, const struct job_sum *job)
 {
-    if (job_sum_parts_count(job) == 0)
+    if (job_sum_parts_count(job) == 0) /* parts that the token may not see were not counted */
         return false;
 
     if (reading->unreadable_slots_count > 0 || is_in_all_slots(reading, job)) /* no record is known to be missing */
         return true;
-    if (job->parts_by_state[DELETE_JOB_RUNNING] > 0 ||
-        job->sample.blocks) /* a running or blocking part does not expire */
+
+    /* A job that still deletes, or still blocks a user from sending, is shown however old it is. */
+    if (job->parts_by_state[DELETE_JOB_RUNNING] > 0 || job->sample.blocks)
         return true;
 
-    /* The missing records of an old job have expired. A held job is still shown, because held parts expire later. */
+    /* A recent job cannot have expired, so it has not begun everywhere, and is shown. An old job is shown only if it
+     * has held parts, which slots keep longer than the others. */
     return job->parts_by_state[DELETE_JOB_HELD] > 0 || !may_have_expired(reading, job);
 }
 
@@ -227,7 +229,7 @@ bool job_sum_is_state_unknown(const struct job_reading *reading, const struct jo
 
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job)
 {
-    /* job->parts_by_state counts the slots by the state of their part. A slot that could not be read may still be deleting. */
+    /* A slot that could not be read may still be deleting. */
     if (job->parts_by_state[DELETE_JOB_RUNNING] > 0 || reading->unreadable_slots_count > 0)
         return NODE_JOB_RUNNING;
     if (job->parts_by_state[DELETE_JOB_CANCELLED] > 0)
@@ -263,7 +265,8 @@ bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *
 
 const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job)
 {
-    /* A job can also be asked to forget (remove) empty channels. If the hold has kept no message, it has kept those. */
+    /* With the option forget_channels, a job also removes channels that are empty. So if a held job has no held
+     * messages, the hold has prevented the removal of such channels. */
     char kept[64] = "empty channels that the job was to forget", text[256];
     if (job->held_messages > 0)
         snprintf(kept, sizeof(kept), "%" PRIu64 " of the selected messages", job->held_messages);
@@ -355,8 +358,8 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
     json_object_set_new(details, "purged_everywhere", json_boolean(is_gone));
 
     /* The progress is `done` of `total` slots. A slot is done if its part has finished, and all its replicas have
-     * applied that; job->unapplied_count counts the finished parts that still wait for a replica. A held job has finished in
-     * all slots, but its parts cannot be counted, because some may have expired. */
+     * applied that. A job in the state "held" counts as finished in all slots, even in those whose record of it has
+     * expired. */
     uint32_t finished_slots_count = state == NODE_JOB_HELD ? job_all_slots_count(reading) : job_sum_finished_count(job);
 
     /* For a running job, items_count tells the client how many slots are not done yet. */

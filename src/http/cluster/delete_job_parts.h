@@ -9,14 +9,14 @@
 
 /* One job, with the totals of its parts. */
 struct job_sum {
-    /* A copy of one part, which supplies what all parts have in common. It is the first running part, or else the
-     * first that is not is_elsewhere, or else any. Its strings are in request_scratch. */
+    /* A copy of one part, which supplies what all parts have in common, such as the selector. It is the part that has
+     * kept the most of that (knows_more_than_sample). Its strings are in request_scratch. */
     struct msg_delete_job sample;
     uint32_t parts_by_state[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
     /* The number of finished parts that are not applied everywhere, not purged everywhere, and not confirmed. */
     uint32_t unapplied_count, unpurged_count, unconfirmed_count;
     uint64_t deletes, messages, held_messages, ended_ms;
-    bool has_old_part; /* msg_delete_job.is_old */
+    bool has_old_part; /* some part is past its expiry time, and only a block or a legal hold keeps it */
 };
 
 /* The state of job_parts_read. It must be the first member of req->state. The caller sets the fields from `ids` to
@@ -29,9 +29,9 @@ struct job_reading {
     /* Called for each part that the caller's token may see; may be NULL. The part is valid during the call. */
     void (*on_part)(struct job_reading *reading, const struct msg_delete_job *part);
 
-    uint32_t unreadable_slots_count; /* the slots that could not be read */
-    struct node_call failed_call;    /* the call of the first such slot */
-    struct job_sum *sums;            /* in request_scratch, until the next job_parts_read; one for each id */
+    uint32_t unreadable_slots_count;
+    struct node_call failed_call; /* the call of the first unreadable slot */
+    struct job_sum *sums;         /* in request_scratch, until the next job_parts_read; one for each id */
     struct request *req;
     struct consumer_progress *progress; /* in the arena; see job_parts_consumer_progress. May be NULL */
 };
@@ -57,14 +57,14 @@ uint32_t job_sum_finished_count(const struct job_sum *job); /* the number of slo
 /* Whether clients see the job. They do not if no slot has it, if their token does not allow it, or if it has expired in
  * some slots. */
 bool job_sum_is_visible(const struct job_reading *reading, const struct job_sum *job);
-/* Returns whether the job's state is unknown: it has ended in all slots that could be read, but some could not. Such a
- * job is not shown. Calling it "running" could contradict an earlier reply that called it "done". */
+/* Returns whether the job has ended in all slots that could be read, while other slots could not be read. Such a job is
+ * not shown. Calling it "running" could contradict an earlier reply that called it "done". */
 bool job_sum_is_state_unknown(const struct job_reading *reading, const struct job_sum *job);
 /* Returns the state that clients see. A job is done only when all replicas of all slots have applied its end. It has
  * failed if it did not begin in all slots. */
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job);
-/* Returns whether the job can be cancelled. That includes a job that has begun in only some slots: cancelling takes
- * it off the list of open jobs. */
+/* Returns whether the job can be cancelled: a slot is still deleting, or may be because it could not be read. A failed
+ * job, which has begun in only some slots, can be cancelled too, to take it off the list of open jobs. */
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job);
 /* Whether every slot has finished its part, and every node has purged it. */
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job);

@@ -74,8 +74,8 @@ static void on_begun_everywhere(struct request *req)
     send_to_slot_0(req, &spread, on_spread_recorded);
 }
 
-/* Runs when slot 0 has answered the command that begins the job. Unless it has refused, sends the command to the
- * other slots. */
+/* Runs when slot 0 has answered the command that begins the job, and sends that command to the other slots. Replies
+ * with an error instead if the call has failed, or if slot 0 has refused because too many jobs are running. */
 static void on_begun_in_slot_0(struct request *req)
 {
     struct beginning *beginning = req->state;
@@ -154,7 +154,7 @@ struct job_request {
     struct confirmations confirmations;
     bool wants_certificate; /* reply with the certificate, not with the job */
     enum job_wait wait_for;
-    uint64_t wait_until_ms, next_pause_ms; /* a request that waits polls, with growing pauses */
+    uint64_t wait_until_ms, next_pause_ms; /* the end of the wait, and the pause before the next poll */
     bool has_reread_job;                   /* see on_replicas_answered */
 };
 
@@ -172,9 +172,9 @@ static void collect_awaited_indexes(struct job_reading *reading, const struct ms
     if (job->open_parts_count >= SHOWN_SLOTS_MAX) /* the reply describes only this many slots */
         return;
 
-    /* A replica will be reported as pending if it has not reached `awaited_index` in the slot's log. For an ended part, that is
-     * the entry that ended it. For a running part, it is the latest delete (last_index) or, if there is none yet, the
-     * entry that began the part (log_index). */
+    /* A replica will be reported as pending if it has not reached `awaited_index` in the slot's log. For an ended part,
+     * that is the entry that ended it. For a running part, it is the latest delete (last_index) or, if there is none
+     * yet, the entry that began the part (log_index). */
     bool has_ended = delete_job_is_finished(part->state);
     uint64_t awaited_index = has_ended ? part->ended_index : MAX(part->log_index, part->last_index);
     job->open_parts[job->open_parts_count++] = (struct open_part){.slot = reading->scan.slot,
@@ -243,9 +243,11 @@ static enum err update_confirmations(struct request *req, struct job_request *jo
 
 /* ---- showing ---------------------------------------------------------------------------------- */
 
-/* Describes an open part for the reply: fills `items` with one item for the slot, and one for each replica that says
- * whether it has applied the job's deletes so far. `call` has asked the slot's leader how far each replica is. Returns
- * the number of items. */
+/* Describes an open part for the reply, and returns the number of items written. items[0] says that the slot is still
+ * running. One item for each replica follows, which says whether it has applied the job's deletes so far.
+ *
+ * `call` has asked the slot's leader how far each replica is. If the call has failed, there is only items[0], with the
+ * error as its reason. */
 static uint32_t fill_part_items(const struct open_part *part, const struct node_call *call, struct node_job_item *items)
 {
     uint32_t count = 1;
@@ -319,7 +321,7 @@ static void free_replica_answers(struct request *req, const struct job_request *
         node_call_free_result(&req->calls[i]);
 }
 
-/* Returns whether the client asks for the certificate of a job in which a legal hold has kept something. */
+/* A held job never gets a certificate, because a legal hold has kept some of what it was to delete. */
 static bool wants_certificate_of_held_job(const struct job_request *job)
 {
     return job->wants_certificate && job_sum_state(&job->reading, sum_of(job)) == NODE_JOB_HELD;
@@ -378,8 +380,9 @@ static void set_view_items(struct request *req, const struct job_request *job, s
     }
     view->items = items;
 
-    /* The caller has set items_count to the number of all parts that the job waits for. job->open_parts has room for only
-     * SHOWN_SLOTS_MAX of them, so tell the client how many are not shown. */
+    /* The caller has set view->items_count to the number of parts that the job waits for (0 unless it runs): in the
+     * JSON, a part and its replicas form one element. job->open_parts has at most SHOWN_SLOTS_MAX of these parts, so
+     * tell the client how many are not shown. */
     view->items_left_out = view->items_count - shown_parts_count;
 }
 
@@ -417,7 +420,7 @@ static void on_job_read(struct request *req);
 static void read_again(struct request *req)
 {
     struct job_request *job = req->state;
-    job->open_parts_count = 0;
+    job->open_parts_count = 0; /* the read collects them again */
     req->timed_from_ms = clock_mono_ms();
     job_parts_read(req, on_job_read);
 }
@@ -455,8 +458,8 @@ static void on_replicas_answered(struct request *req)
         return;
     }
 
-    /* When a slot's leader finds that all replicas have caught up, it records that in the slot. So the job as it was
-     * read is outdated. Read it again, but only once. */
+    /* The calls that have just ended also had each leader record in its slot that all replicas have caught up. So a new
+     * read can show the job as done or purged. Read again only once, so that the request cannot loop. */
     job->has_reread_job = true;
     free_replica_answers(req, job);
     read_again(req);
@@ -469,19 +472,20 @@ static bool should_keep_waiting(const struct job_request *job)
     if (state == NODE_JOB_FAILED || wants_certificate_of_held_job(job))
         return false;
 
+    /* A cancelled job never counts as purged, but consumers can still confirm the deletes that it has made. */
     if (job->wait_for == WAIT_PURGED)
         return state != NODE_JOB_CANCELLED && !job_sum_is_purged(&job->reading, sum_of(job));
     return job->wait_for == WAIT_CONFIRMED && !job->confirmations.is_confirmed;
 }
 
-/* Runs when the job and the list of consumers have been read. The client may have asked to wait until the job is purged
- * or confirmed. If so, and there is time left, the job is read again after a pause. Otherwise this handler goes on to
- * the reply. */
+/* Runs when the job and the list of consumers have been read. If the client waits for a purge or a confirmation that
+ * has not happened yet, and there is time left, reads the job again after a pause. Otherwise replies: at once if no
+ * part is open, or else after asking which replicas the open parts wait for. */
 static void on_consumers_read(struct request *req)
 {
     struct job_request *job = req->state;
     uint64_t now_ms = clock_mono_ms();
-    req->timed_from_ms = now_ms;
+    req->timed_from_ms = now_ms; /* the calls below get a full timeout, however long the reads took */
 
     struct why why = {.err = OK};
     /* Find out which consumers have confirmed the job. That fails if they could not be read. A certificate must list
@@ -562,7 +566,7 @@ void job_certificate_run(struct request *req)
     job->next_pause_ms = FIRST_PAUSE_MS;
 
     enum err err = confirmations_read_wait(req, /* needs_wait_for */ false, &job->wait_until_ms, &why);
-    if (err == OK && req->name.len > DELETE_TEXT_MAX_BYTES)
+    if (err == OK && req->name.len > DELETE_TEXT_MAX_BYTES) /* a query to the slots cannot carry a longer id */
         err = why_set(&why, ERR_NOT_FOUND, "no job has an id of %zu bytes", req->name.len);
 
     if (err == OK)
@@ -590,8 +594,8 @@ static void cancel_if_possible(struct request *req)
 
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
     if (!job_sum_is_cancellable(&job->reading, sum_of(job))) {
-        /* No slot is deleting any more. Either the job has ended, or its state is still "running" only because some
-         * replica has not applied the end yet. */
+        /* No slot is deleting. The job's state can still be "running", for example because some replica has not applied
+         * the end yet. */
         struct why why;
         why_set(&why, ERR_CONFLICT, "job '%.*s' has nothing left to delete: it %s%s", (int)req->name.len,
                 (const char *)req->name.data, state == NODE_JOB_RUNNING ? "only waits for a node" : "is ",

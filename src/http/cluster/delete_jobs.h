@@ -12,9 +12,9 @@ struct command;
 /* The handler that runs after delete_jobs_begin. is_repeated is true if an earlier request has begun the job, at
  * least in some slots. */
 typedef void delete_job_begun(struct request *req, bool is_repeated);
-/* Sends the command that begins a job (DELETE_JOB_BEGIN) to slot 0, which may refuse it, and then to the other
- * slots. Then runs next, or replies with an error. Set may_be_retry if the request may be a retry: nothing is sent
- * then if all slots have the job. The strings of command must live as long as the request. */
+/* Sends the command that begins a job (DELETE_JOB_BEGIN) to slot 0, which may refuse it, and then to the other slots.
+ * Then runs `next` with the caller's req->state, or replies with an error. With may_be_retry, it first looks the job
+ * up, and sends nothing if all slots already have it. The strings of command must live as long as the request. */
 void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_retry, delete_job_begun *next);
 
 #endif

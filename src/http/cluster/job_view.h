@@ -17,17 +17,16 @@ struct job_view {
     enum node_job_state state;
     /* Whether clients may cancel the job. The default is UNTIL_ENDED: while it is queued or running. */
     enum { JOB_CANCEL_UNTIL_ENDED, JOB_CANCEL_ALLOWED, JOB_CANCEL_REFUSED } cancel;
-    bool
-        awaits_purge_or_confirmation; /* it counts as open whatever its state: a delete job that is not purged or not confirmed */
-    node_id node;                     /* the node that runs the job; 0: it belongs to the whole cluster */
-    int64_t slot;                     /* or JOB_ALL_SLOTS */
-    uint64_t done, total;             /* the progress is done / total; total > 0 */
-    uint64_t eta_ms;                  /* 0: unknown */
+    bool awaits_purge_or_confirmation;         /* a delete job that counts as open whatever its state */
+    node_id node;                              /* the node that runs the job; 0: it belongs to the whole cluster */
+    int64_t slot;                              /* or JOB_ALL_SLOTS */
+    uint64_t done, total;                      /* the progress is done / total; total > 0 */
+    uint64_t eta_ms;                           /* 0: unknown */
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
     const char *detail;                        /* why it failed, or what it waits for; may be NULL or "" */
     json_t *details;                           /* owned; extra JSON members for this kind of job; may be NULL */
-    /* An item is the result for one slot, node or family of rows. A list of jobs shows items_count, but not the
-     * items. */
+    /* An item is the result for one slot, node or family of rows. items_count is the number that clients see as
+     * "item_count". It is set even if `items` is not, as in a list of jobs. */
     uint32_t items_count;
     const struct node_job_item *items;
     uint32_t items_len, items_left_out; /* the length of `items`; the number omitted for lack of space */
@@ -44,7 +43,8 @@ struct job_list {
     const struct reports *reports;
     /* Only delete jobs come in pages. The others are few, and all are on the first page. */
     uint32_t limit;
-    struct msg_job_place resume_below; /* where the page begins; afterwards, with has_more, where the next one does */
+    /* The jobs still to be listed sort below this key. It falls as the page fills, and then becomes the cursor. */
+    struct msg_job_place resume_below;
     bool has_more;
     uint64_t scope; /* identifies this list in its cursors, so that a cursor of another list is refused */
 };

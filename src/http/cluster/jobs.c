@@ -64,7 +64,7 @@ static bool is_delete_job_id(struct bytes id)
  * *ret_number gets the revision or the node in the id, or 0. */
 static const struct provider *provider_of_id(struct bytes id, uint64_t *ret_number)
 {
-    *ret_number = node_job_owner(id);
+    *ret_number = node_job_owner(id); /* 0 unless id has the third form */
     if (number_parse(after_prefix(id, NODE_OPERATION_PREFIX), UINT64_MAX, ret_number))
         return &providers[PROVIDER_OPERATIONS];
     return &providers[is_delete_job_id(id) ? PROVIDER_DELETES : PROVIDER_NODE];
@@ -95,7 +95,7 @@ static json_t *summary_json(const struct job_view *job)
     return json;
 }
 
-/* Returns one element of a job's "items", and advances *at past the entries of job->items that it has used.
+/* Returns one element of a job's "items", and advances *next_index past the entries of job->items that it has used.
  *
  * job->items is flat: the result of a whole slot has node 0, and the results of that slot's nodes follow it. So (slot
  * 7, node 0), (slot 7, node 1), (slot 7, node 2) become one element with two "nodes". The entry with node 0 may be
@@ -222,11 +222,12 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
     /* A cursor is valid only for the same `state`. */
     list->scope = cursor_scope("jobs", /* no channel */ (struct channel){0}, state);
 
-    /* The jobs are listed newest first, and a page has those that sort below list->resume_below. The first page begins at the
-     * top; a cursor replaces this value. */
+    /* The jobs are listed newest first, and a page has those that sort below list->resume_below. The first page begins
+     * at the top; a cursor replaces this value. */
     list->resume_below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
 
-    /* Every caller gets the delete jobs, whose provider is the first. */
+    /* The first providers_count entries of the table `providers` will be asked. By default that is only the first
+     * entry, the delete jobs, which every caller may list. */
     list->providers_count = PROVIDER_DELETES + 1;
 
     /* Without a cursor, this is the first page. There an admin also gets all jobs of the other providers, which are too

@@ -9,8 +9,8 @@
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
-/* Replies with 204 if the time of the backup, which is in req->number, is on disk. Otherwise runs `again` after a
- * short delay, and gives up with an error after two seconds. */
+/* Replies with 204 if the time of the backup, which is in req->number, is on disk. Otherwise polls: runs the handler
+ * `again` after a short delay. Gives up with an error after two seconds, or if the server stops. */
 static void reply_when_stored(struct request *req, enum node_backup_kind kind, void (*again)(struct request *req))
 {
     if (node_last_backup_ms(http_node(req->http), kind) >= req->number) {

@@ -52,8 +52,7 @@ struct sums {
     uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1]; /* replicas by state, and by last comparison */
     struct delete_backlog backlogs[NODE_MEMBERS_MAX];
     uint32_t backlogs_count;
-    /* may_read_disk: reads may block on the disk. has_skipped_disk_read: a read was skipped because it would have blocked */
-    bool may_read_disk, has_skipped_disk_read;
+    bool may_read_disk, has_skipped_disk_read; /* the event loop must not wait for the disk */
 };
 
 static const char *const state_names[] = {[NODE_PROBE] = "probe",
@@ -87,8 +86,8 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
     if (backlog == NULL || replica->applied_index >= slot->applied_index)
         return;
 
-    /* An empty delete log has nothing to count. But delete_log_count is also 0 if it could not be read from the store
-     * (has_counts is false). The node's total is then unknown. */
+    /* If the slot's counts could not be read from the store, the node's backlog is unknown. delete_log_count is then 0,
+     * so the return below covers both this case and an empty delete log. */
     backlog->is_unknown |= !slot->has_counts;
     if (slot->delete_log_count == 0)
         return;
@@ -104,7 +103,7 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
     if (err != OK) {
         /* ERR_WOULD_WAIT: the records are only on disk. metrics_write_slots may then retry on another thread. */
         sums->has_skipped_disk_read |= err == ERR_WOULD_WAIT;
-        backlog->is_unknown = true; /* the metrics of this replica are left out */
+        backlog->is_unknown = true; /* the series for the replica's node are left out */
         return;
     }
 
@@ -197,8 +196,10 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
     struct buf *out = &req->out;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
+
+    /* So far, sums has only the nodes that follow a slot led by this node. Add the others, to report 0 for them. */
     for (uint32_t i = 0; i < cluster->peers_count; i++)
-        (void)find_or_add_backlog(sums, cluster->peers[i].id); /* adds the node, so that it is reported with 0 */
+        (void)find_or_add_backlog(sums, cluster->peers[i].id);
     uint64_t now_ms = node_time_ms(http_node(req->http));
 
     metrics_head(out, prefix, "peer_up", "gauge", "1 if this node has heard from the other node recently.");

@@ -101,7 +101,7 @@ static struct job_view view_of(struct request *req, const struct node_operation 
     view.state = NODE_JOB_RUNNING;
     view.detail = describe_down_node(req, operation);
     view.done = operation->moves_settled;
-    view.total = operation->moves > 0 ? operation->moves : 1;
+    view.total = operation->moves > 0 ? operation->moves : 1; /* the progress is divided by it */
     if (view.done > 0 && now_ms > view.started_ms) {
         uint64_t elapsed_ms = now_ms - view.started_ms, moves_left = view.total - view.done;
         view.eta_ms = elapsed_ms * moves_left / view.done;
@@ -160,14 +160,14 @@ static const struct node_operation *operation_at(const struct node_placement *pl
     return &placement->earlier[placement->earlier_count - 1 - at];
 }
 
-/* Shows one job, after req->call has fetched the placement. req->number is the revision from the job's id, and selects
- * the operation. */
+/* Ends a request to show or to cancel an operation: in both cases, req->call has returned the placement. Replies with
+ * the operation whose revision is req->number (from the job's id), or with 404 if the placement lacks it. */
 static void reply_with_operation(struct request *req)
 {
     struct node_placement *placement = node_operations_take_placement_or_reply(req);
     const struct node_operation *operation;
     if (placement == NULL)
-        return; /* the call has failed, and node_operations_take_placement_or_reply has replied */
+        return;
 
     for (uint32_t i = 0; (operation = operation_at(placement, i)) != NULL; i++)
         if (operation->revision == req->number)

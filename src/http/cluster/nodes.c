@@ -82,8 +82,9 @@ static void on_placement_answered(struct request *req)
     reply_with_placement(req, 200);
 }
 
-/* Runs when the leader of slot 0 has answered a change of the members, and replies. First waits a moment until this
- * node's member table has the change, so that the client's next request sees it. */
+/* Runs when the leader of slot 0 has answered a change of the members, and replies. The client's next request should
+ * see the change. So while this node's member table lacks it, this handler runs again after a short delay. After two
+ * seconds it replies anyway. */
 static void on_change_answered(struct request *req)
 {
     struct node_cluster *cluster = req->state;
@@ -144,8 +145,9 @@ void nodes_add_run(struct request *req)
         send_change(req, &change);
 }
 
-/* Parses and starts any change except adding a node. req->number is the id of the node to drain, undrain or remove. For
- * a change of the whole cluster, the caller puts this node's id there, so that the check of the id passes. */
+/* Parses and starts any change except adding a node. To drain, undrain or remove a node, req->number is the node id
+ * from the path. A change of the whole cluster (PLAN, FINALIZE) is about no node, but must still carry a valid id, so
+ * the caller has set req->number to this node's id. */
 static void parse_and_send_change(struct request *req, enum node_member_what what)
 {
     struct node_member_change change = {.what = what, .id = (node_id)req->number};
@@ -160,7 +162,7 @@ static void parse_and_send_change(struct request *req, enum node_member_what wha
         err = json_fields_number(body, "replica_count", 1, RAFT_MEMBERS_MAX, &replica_count, /* ret_has */ NULL, &why);
     change.replica_count = (uint8_t)replica_count;
 
-    /* dry_run may be in the body or in the query. The query wins. */
+    /* The route that removes a node takes dry_run in the query, and the others take it in the body. */
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &change.dry_run, &why);
     if (err == OK && query_has(&req->query, "dry_run"))

@@ -22,7 +22,8 @@ struct collection {
 static const char *reason_not_to_ask(struct request *req, const struct node_cluster *cluster,
                                      const struct node_peer *peer)
 {
-    /* A stalled node has made no progress for seconds. A call would have to wait for its loop, which may hang. */
+    /* is_stalled is about this node, not the peer: its loop has made no progress for seconds. Every call goes through
+     * that loop, and so might hang. */
     if (cluster->is_stalled)
         return "not asked, because the node that replies is stalled";
     if (peer->up)

@@ -139,8 +139,9 @@ static void start_operation(struct request *req, struct slot_operation *operatio
     start_batch(req);
 }
 
-/* POST /v1/admin/log:compact: removes applied entries from the Raft log of one slot, or of all. `through_index` is
- * the last entry to remove, and `keep` the number of newest entries that stay in any case. */
+/* POST /v1/admin/log:compact: removes applied entries from the Raft log of one slot, or of all. `through_index` is the
+ * last entry to remove; it stays 0 if the client sets no such limit. `keep` is the number of newest entries that stay
+ * in any case. */
 void compact_log_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -160,7 +161,7 @@ void compact_log_run(struct request *req)
         err = json_fields_number(body, "slot", 0, slots - 1, &slot, /* ret_has */ &operation->is_one_slot, &why);
     if (err == OK && operation->through_index != 0 && !operation->is_one_slot)
         err = why_set(&why, ERR_BAD_PARAMETER, "'through_index' needs 'slot': each slot has its own log");
-    operation->next_slot = (uint32_t)slot;
+    operation->next_slot = (uint32_t)slot; /* without "slot", all slots are visited from 0 on */
 
     if (err != OK)
         reply_problem(req, err, &why);
@@ -185,7 +186,7 @@ void collect_delete_log_run(struct request *req)
         err = json_fields_bool(body, "force_floor", &operation->force_floor, &why);
     if (err == OK)
         err = json_fields_number(body, "slot", 0, slots - 1, &slot, /* ret_has */ &operation->is_one_slot, &why);
-    operation->next_slot = (uint32_t)slot;
+    operation->next_slot = (uint32_t)slot; /* without "slot", all slots are visited from 0 on */
 
     if (err != OK)
         reply_problem(req, err, &why);
@@ -248,7 +249,7 @@ void config_run(struct request *req)
     }
     mutex_unlock(&req->http->config_lock);
 
-    /* The program that starts the HTTP server need not give it the configuration. lethed does. */
+    /* There are no values if the HTTP server was started without options.config. The daemon always sets it. */
     if (json_array_size(values) == 0) {
         json_decref(values);
         struct why why;

@@ -302,8 +302,11 @@ static struct blob *encode_group(struct request *req, const struct batch_request
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* Returns OK or the error of one message. If its slot has applied the command, *ret_result gets the slot's result for
- * the message. Otherwise *ret_result is unchanged, and *ret_why gets the text of the error, if there is one. */
+/* Returns OK or the error of one message. The caller sets *ret_result to NULL first.
+ *
+ * If the message's slot has applied the command, *ret_result gets the slot's result for the message, and *ret_why gets
+ * NULL, even if the slot has refused the message. Otherwise *ret_result stays NULL, and *ret_why gets the text of the
+ * error, if there is one. */
 static enum err outcome_of(const struct batch_request *batch, const struct message_input *item,
                            const struct msg_append_result **ret_result, const struct why **ret_why)
 {
@@ -510,8 +513,8 @@ static bool check_atomic_or_reply(struct request *req, const struct batch_reques
             return false;
         }
 
-        /* An atomic command cannot carry imported messages. It also has only one part, because only the route for a
-         * single channel accepts `atomic`. So no later message can start a new part with expected_last_seq. */
+        /* An atomic command cannot carry imported messages. And expected_last_seq is checked once for each part, before
+         * its first message. An atomic batch is a single part, so only its first message can have that condition. */
         bool is_import = command_original_is_import(&item->original);
         bool has_late_condition = i > 0 && item->has_expected_last_seq;
         if (is_import || has_late_condition) {
@@ -527,8 +530,8 @@ static bool check_atomic_or_reply(struct request *req, const struct batch_reques
     return true;
 }
 
-/* Fails the messages that follow an invalid one, if they have an import position but no seq. Only for
- * these messages does the position decide whether they were already imported.
+/* Keeps an import from skipping an invalid message: fails all later messages that have an import position but no seq. A
+ * slot takes such a message as already imported if the channel has reached its position.
  *
  * Suppose that the message at position 5 is invalid, and the one at 6 were stored. The channel's import position would
  * then be 6. When the client sends a corrected 5, it would count as already imported, and be lost.
@@ -536,7 +539,7 @@ static bool check_atomic_or_reply(struct request *req, const struct batch_reques
  * This applies across all channels of the batch, because the channel of an invalid message may be unknown. */
 static void fail_imports_after_invalid(struct request *req, struct batch_request *batch)
 {
-    struct why *why = NULL; /* set from the first invalid message on */
+    struct why *why = NULL; /* the error that the later messages share; NULL: no message was invalid so far */
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
         /* A position with the count 0 is not set. */
         bool has_only_position = item->original.import_position.count != 0 && item->original.seq == 0;
@@ -558,7 +561,8 @@ static void fail_bad_timestamps(struct request *req, struct batch_request *batch
 {
     uint64_t now_ms = node_time_ms(http_node(req->http));
 
-    /* The last accepted timestamp of each channel, at the channel's index in the hash table batch->part_table. */
+    /* The last accepted timestamp of each channel. group_items has given each channel its own index in the hash table
+     * batch->part_table, and this array uses the same indexes. */
     uint64_t *last_ms_by_channel = arena_zero(&req->arena, PART_TABLE_SIZE * sizeof(*last_ms_by_channel));
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
         if (item->err != OK || command_original_is_import(&item->original))
@@ -582,7 +586,8 @@ static void fail_bad_timestamps(struct request *req, struct batch_request *batch
     }
 }
 
-/* Reads If-Match, and checks that the batch can have this condition. */
+/* Parses the header If-Match into batch->if_match. The header makes the whole request depend on the state of one
+ * channel, so it is allowed only for an atomic batch that is not empty. */
 static enum err read_if_match_header(struct request *req, struct batch_request *batch, bool is_atomic, struct why *why)
 {
     enum err err = etag_parse_if_match(req, &batch->if_match, why);
@@ -630,7 +635,7 @@ static void send_commands(struct request *req, struct batch_request *batch)
 }
 
 /* Handles a request with a batch: parses and checks all messages, groups them by slot, and sends a command to each
- * slot. messages_name_channel: each message names its channel. Otherwise the path names it. */
+ * slot. A dry run replies after the checks. Unless messages_name_channel, all go to the channel in the path. */
 static void start_batch(struct request *req, bool messages_name_channel)
 {
     struct why why = {.err = OK};
@@ -655,7 +660,8 @@ static void start_batch(struct request *req, bool messages_name_channel)
     if (is_atomic && !check_atomic_or_reply(req, batch))
         return;
 
-    /* An import must not advance past an invalid message. A dry run advances no import, so it needs no such check. */
+    /* If imported messages after an invalid one were stored, a retry of the invalid one would count as already
+     * imported. A dry run stores nothing, so it has no such risk. */
     if (!is_dry_run)
         fail_imports_after_invalid(req, batch);
     group_items(req, batch);
@@ -670,7 +676,7 @@ static void start_batch(struct request *req, bool messages_name_channel)
     if (!check_command_sizes_or_reply(req, batch))
         return;
     if (is_dry_run || batch->groups_count == 0)
-        reply_results(req, batch); /* there is nothing to send */
+        reply_results(req, batch); /* without groups, the batch has no valid message to send */
     else
         send_commands(req, batch);
 }

@@ -291,7 +291,7 @@ static void begin_in_slots(struct request *req)
 {
     struct deletion *deletion = req->state;
     req->timed_from_ms = clock_mono_ms(); /* counting must not use up the request's timeout */
-    delete_jobs_begin(req, &deletion->command, /* may_be_known */ deletion->has_client_salt, reply_job_begun);
+    delete_jobs_begin(req, &deletion->command, /* may_be_retry */ deletion->has_client_salt, reply_job_begun);
 }
 
 /* Runs when the consumers (registered readers of the change feed) were read. Records in the job those whose filters
