@@ -53,15 +53,15 @@ void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
     assert(start <= end);
     /* Find the items that overlap or touch the new range, and replace them with their union. These are the items
      * that reach into [start - 1, end + 1]; the tests for 0 and UINT64_MAX keep those bounds from wrapping around. */
-    size_t at = ranges_first_ending_from(ranges, start == 0 ? 0 : start - 1);
-    size_t after = at;
-    struct range item = {start, end};
-    while (after < ranges->count && (end == UINT64_MAX || ranges->items[after].start <= end + 1)) {
-        item.start = MIN(item.start, ranges->items[after].start);
-        item.end = MAX(item.end, ranges->items[after].end);
-        after++;
+    size_t first_merged = ranges_first_ending_from(ranges, start == 0 ? 0 : start - 1);
+    size_t past_merged = first_merged;
+    struct range merged = {start, end};
+    while (past_merged < ranges->count && (end == UINT64_MAX || ranges->items[past_merged].start <= end + 1)) {
+        merged.start = MIN(merged.start, ranges->items[past_merged].start);
+        merged.end = MAX(merged.end, ranges->items[past_merged].end);
+        past_merged++;
     }
-    splice_one(ranges, at, after - at, item);
+    splice_one(ranges, first_merged, past_merged - first_merged, merged);
 }
 
 bool ranges_has(const struct ranges *ranges, uint64_t value)

@@ -125,11 +125,11 @@ bool selection_has_channel(const struct selection *selection, struct channel cha
            bytes_has_prefix(channel.id, selection->channel_prefix);
 }
 
-/* Clears `name`, a member of the selection. If it was not empty, sets its bit `condition` in selection->withheld. */
-static void withhold(struct selection *selection, struct bytes *name, uint8_t condition)
+/* Clears `name`, a member of the selection. If it was not empty, sets withheld_bit in selection->withheld. */
+static void withhold(struct selection *selection, struct bytes *name, uint8_t withheld_bit)
 {
     if (name->len > 0)
-        selection->withheld |= condition;
+        selection->withheld |= withheld_bit;
     *name = BYTES_NONE;
 }
 

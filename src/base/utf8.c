@@ -133,13 +133,13 @@ size_t utf8_next(struct bytes text, uint32_t *ret_unsafe_code)
 void utf8_append_escaped(struct buf *out, struct bytes text)
 {
     for (size_t i = 0, len; i < text.len; i += len) {
-        uint32_t code; /* UTF8_SAFE, or the code point of an unsafe character */
-        len = utf8_next(bytes_of(text.data + i, text.len - i), &code);
-        bool is_line_end = code == '\n' || (code == '\r' && i + 1 < text.len && text.data[i + 1] == '\n');
-        if (code == UTF8_SAFE || code == '\t' || is_line_end)
+        uint32_t unsafe_code; /* UTF8_SAFE, or the code point of an unsafe character */
+        len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe_code);
+        bool is_line_end = unsafe_code == '\n' || (unsafe_code == '\r' && i + 1 < text.len && text.data[i + 1] == '\n');
+        if (unsafe_code == UTF8_SAFE || unsafe_code == '\t' || is_line_end)
             buf_append(out, text.data + i, len);
         else
-            buf_printf(out, "\\u%04x", (unsigned)code);
+            buf_printf(out, "\\u%04x", (unsigned)unsafe_code);
     }
 }
 

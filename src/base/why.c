@@ -25,19 +25,19 @@ enum err why_wrap(struct why *why, const char *format, ...)
         return ERR_INTERNAL;
 
     /* The context overwrites the text, so copy that first. */
-    char inner[sizeof(why->text)];
-    memcpy(inner, why->text, sizeof(inner));
+    char old_text[sizeof(why->text)];
+    memcpy(old_text, why->text, sizeof(old_text));
 
     va_list args;
     va_start(args, format);
-    int len = vsnprintf(why->text, sizeof(why->text), format, args);
+    int context_len = vsnprintf(why->text, sizeof(why->text), format, args);
     va_end(args);
 
     /* Append ": " and as much of the old text as fits. The three bytes are those two characters and the NUL. */
-    if (len >= 0 && (size_t)len + 3 < sizeof(why->text)) {
-        size_t space = sizeof(why->text) - (size_t)len - 3;
-        memcpy(why->text + len, ": ", 2);
-        memcpy(why->text + len + 2, inner, space);
+    if (context_len >= 0 && (size_t)context_len + 3 < sizeof(why->text)) {
+        size_t space = sizeof(why->text) - (size_t)context_len - 3;
+        memcpy(why->text + context_len, ": ", 2);
+        memcpy(why->text + context_len + 2, old_text, space);
         why->text[sizeof(why->text) - 1] = '\0';
     }
     return why->err;

@@ -63,9 +63,9 @@ static enum err check_supported(const struct jvalue *value, struct why *why)
 
 enum err canonical_parse(struct bytes text, struct arena *arena, const struct jvalue **ret, struct why *why)
 {
-    struct why fault = {.err = OK};
-    if (jvalue_parse(text, DEPTH_MAX, arena, ret, &fault) != OK)
-        return why_set(why, ERR_BAD_FORMAT, "%s", fault.text);
+    struct why parse_why = {.err = OK};
+    if (jvalue_parse(text, DEPTH_MAX, arena, ret, &parse_why) != OK)
+        return why_set(why, ERR_BAD_FORMAT, "%s", parse_why.text);
     return check_supported(*ret, why);
 }
 

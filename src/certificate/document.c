@@ -256,7 +256,7 @@ static void append_member(const struct certificate_statement *statement, struct 
 }
 
 /* Writes the field "members": each member's statement, public key and signature. */
-static void put_parts(struct buf *out, const struct certificate *certificate)
+static void put_signed_statements(struct buf *out, const struct certificate *certificate)
 {
     jwrite_key(out, "members");
     buf_put_u8(out, '[');
@@ -289,8 +289,8 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
 {
     struct certificate_total total = {.began_ms = UINT64_MAX};
 
-    bool is_counted[SLOTS_MAX] = {false};    /* count each slot once, although all its replicas report it */
-    uint32_t nodes[CERTIFICATE_MEMBERS_MAX]; /* the ids of the nodes that have purged; total.nodes counts them */
+    bool is_counted[SLOTS_MAX] = {false}; /* count each slot once, although all its replicas report it */
+    uint32_t purged_node_ids[CERTIFICATE_MEMBERS_MAX];
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
@@ -305,7 +305,7 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
                 total.began_ms = MIN(total.began_ms, slot->began_ms);
                 total.ended_ms = MAX(total.ended_ms, slot->ended_ms);
                 total.purged_ms = MAX(total.purged_ms, slot->purged_ms);
-                add_distinct_nodes(&slot->purged_from, nodes, &total.nodes);
+                add_distinct_nodes(&slot->purged_from, purged_node_ids, &total.purged_nodes_count);
             }
         }
     }
@@ -399,7 +399,7 @@ static const char *claim_of(const struct certificate_statement *statement)
 }
 
 /* Writes the fields that every member signs. */
-static void put_shared(struct buf *out, const struct certificate_statement *statement)
+static void put_shared_fields(struct buf *out, const struct certificate_statement *statement)
 {
     jwrite_member_text(out, "format", statement->job == NULL ? DOCUMENT_DELETE_FORMAT : DOCUMENT_JOB_FORMAT);
     jwrite_member_text(out, "claim", claim_of(statement));
@@ -431,11 +431,11 @@ void document_append_issuer_text(const struct jvalue *document, struct buf *out)
 
 /* Appends the exact bytes that a member's signature covers. They have two pieces: the fields that are the same for all
  * members ("shared"), such as what was deleted, and the member's own fields, such as its node id. */
-static void append_signed_text(const struct certificate_statement *statement, struct buf *out)
+static void append_text_to_sign(const struct certificate_statement *statement, struct buf *out)
 {
     struct buf shared_json = BUF_INIT, member_json = BUF_INIT;
     buf_put_u8(&shared_json, '{');
-    put_shared(&shared_json, statement);
+    put_shared_fields(&shared_json, statement);
     buf_put_u8(&shared_json, '}');
     append_member(statement, &member_json);
 
@@ -457,7 +457,7 @@ void certificate_sign(const struct certificate_key *key, const struct certificat
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
 {
     struct buf text = BUF_INIT;
-    append_signed_text(statement, &text);
+    append_text_to_sign(statement, &text);
     key_sign(key, buf_bytes(&text), ret_signature);
     buf_done(&text);
 }
@@ -465,7 +465,7 @@ void certificate_sign(const struct certificate_key *key, const struct certificat
 bool certificate_is_signed(const struct certificate_part *part)
 {
     struct buf text = BUF_INIT;
-    append_signed_text(&part->statement, &text);
+    append_text_to_sign(&part->statement, &text);
 
     /* The text is empty if the statement has invalid UTF-8. A signature of an empty text proves nothing. */
     bool ret = text.len > 0 && key_verify(part->public_key, buf_bytes(&text), part->signature);
@@ -481,14 +481,14 @@ static void append_unsigned(const struct certificate *certificate, const struct 
     /* What was deleted and what can remain is the same in all statements. Write it only once, from the first. */
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
-    put_shared(out, first);
+    put_shared_fields(out, first);
 
     if (first->job != NULL) {
         jwrite_key(out, "total");
         document_append_total(certificate, out);
     }
     put_consumers(out, certificate);
-    put_parts(out, certificate);
+    put_signed_statements(out, certificate);
 
     uint8_t public_key[CERTIFICATE_KEY_BYTES];
     certificate_key_public(key, public_key);

@@ -25,28 +25,28 @@ static const uint8_t der_prefix[DER_PREFIX_BYTES] = {0x30, 0x2a, 0x30, 0x05, 0x0
 
 /* Appends the content of a key file: the private key in PEM form, then the public key. Any 32 bytes are a valid
  * private key, so damage to it would go unnoticed. The public key is stored to detect that. `out` then holds a
- * secret: free it with cleanse(). */
+ * secret: free it with wipe_and_free. */
 static void append_key_file(EVP_PKEY *pair, struct buf *out)
 {
-    BIO *text = BIO_new(BIO_s_secmem());
+    BIO *bio = BIO_new(BIO_s_secmem());
     uint8_t public_key[CERTIFICATE_KEY_BYTES];
-    char *data = NULL, public_text[CERTIFICATE_KEY_TEXT_SIZE];
-    assert(text != NULL);
+    char *private_pem = NULL, public_text[CERTIFICATE_KEY_TEXT_SIZE];
+    assert(bio != NULL);
 
     /* The arguments after `pair` would encrypt the key. It is stored without a password. */
-    int written = PEM_write_bio_PKCS8PrivateKey(text, pair, NULL, NULL, 0, NULL, NULL);
-    assert(written == 1);
-    (void)written;
-    long len = BIO_get_mem_data(text, &data);
+    int status = PEM_write_bio_PKCS8PrivateKey(bio, pair, NULL, NULL, 0, NULL, NULL);
+    assert(status == 1);
+    (void)status;
+    long len = BIO_get_mem_data(bio, &private_pem);
 
     certificate_key_public(&(struct certificate_key){.pair = pair}, public_key);
     certificate_key_format(public_key, public_text);
-    buf_printf(out, "%.*sPublic key: %s\n", (int)len, data, public_text);
-    BIO_free(text);
+    buf_printf(out, "%.*sPublic key: %s\n", (int)len, private_pem, public_text);
+    BIO_free(bio);
 }
 
 /* Overwrites a buffer that holds a secret, and frees it. */
-static void cleanse(struct buf *secret)
+static void wipe_and_free(struct buf *secret)
 {
     OPENSSL_cleanse(secret->data, secret->len);
     buf_done(secret);
@@ -61,7 +61,7 @@ static enum err create_key_file(const char *path, EVP_PKEY **ret_pair, struct wh
     append_key_file(*ret_pair, &text);
 
     enum err err = file_write_atomic(path, buf_bytes(&text), 0600, why);
-    cleanse(&text);
+    wipe_and_free(&text);
     return err;
 }
 
@@ -69,27 +69,27 @@ static enum err create_key_file(const char *path, EVP_PKEY **ret_pair, struct wh
  * error. */
 static enum err read_key_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
 {
-    struct buf pem = BUF_INIT, expected = BUF_INIT;
-    enum err err = file_read(path, KEY_FILE_MAX_BYTES, &pem, why);
+    struct buf stored = BUF_INIT, expected = BUF_INIT;
+    enum err err = file_read(path, KEY_FILE_MAX_BYTES, &stored, why);
     if (err == OK) {
-        BIO *text = BIO_new_mem_buf(pem.data, (int)pem.len);
-        assert(text != NULL);
+        BIO *bio = BIO_new_mem_buf(stored.data, (int)stored.len);
+        assert(bio != NULL);
         /* The empty password prevents OpenSSL from prompting on the terminal. */
-        *ret_pair = PEM_read_bio_PrivateKey(text, NULL, NULL, (void *)(uintptr_t)"");
-        BIO_free(text);
+        *ret_pair = PEM_read_bio_PrivateKey(bio, NULL, NULL, (void *)(uintptr_t)"");
+        BIO_free(bio);
         ERR_clear_error();
 
         /* The file has both the private and the public key. To detect damage, rebuild its text from the private key
          * alone, and compare. `expected` stays empty if the file has no Ed25519 key. */
         if (*ret_pair != NULL && EVP_PKEY_get_id(*ret_pair) == EVP_PKEY_ED25519)
             append_key_file(*ret_pair, &expected);
-        if (expected.len == 0 || !bytes_is_equal(buf_bytes(&pem), buf_bytes(&expected)))
+        if (expected.len == 0 || !bytes_is_equal(buf_bytes(&stored), buf_bytes(&expected)))
             err = why_set(why, ERR_BAD_FORMAT,
                           "%s is damaged: put back a copy, or remove it to give the node a new key", path);
     }
 
-    cleanse(&pem);
-    cleanse(&expected);
+    wipe_and_free(&stored);
+    wipe_and_free(&expected);
     return err;
 }
 

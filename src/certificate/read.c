@@ -61,7 +61,7 @@ static bool get_bool(const struct jvalue *object, const char *name)
 
 /* Reads several strings of a JSON object into a C struct. `fields` has the name of each string, and where in the struct
  * it belongs. */
-static void get_texts(const struct jvalue *object, struct fields fields)
+static void read_texts_into(const struct jvalue *object, struct fields fields)
 {
     for (uint32_t i = 0; i < fields.count; i++)
         *fields_bytes(fields, i) = get_text(object, fields.table[i].name);
@@ -87,11 +87,11 @@ static uint64_t get_hex(const struct jvalue *object, const char *name)
     return value;
 }
 
-/* Parses the number before the next `end`, and moves *text past both. Returns 0 if it is not a number. */
-static uint64_t take_number(struct bytes *text, char end)
+/* Parses the number before the next `separator`, and moves *text past both. Returns 0 if it is not a number. */
+static uint64_t take_number(struct bytes *text, char separator)
 {
     uint64_t value = 0;
-    (void)number_parse(words_take(text, end), UINT64_MAX, &value);
+    (void)number_parse(words_take(text, separator), UINT64_MAX, &value);
     return value;
 }
 
@@ -138,15 +138,15 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     record->already_deleted = get_count(object, "already_deleted");
     record->origin.replaced_version = get_count(object, "replaced_version"); /* 0 unless the record is an edit */
     record->deleted_at_ms = get_time(object, "deleted_at");
-    get_texts(object, delete_origin_texts(&record->origin)); /* "request_id", "operator" and "reason" */
+    read_texts_into(object, delete_origin_texts(&record->origin)); /* "request_id", "operator" and "reason" */
     return record;
 }
 
-/* Returns the bit `condition` if job.withheld.<name> is true, and otherwise 0. For example, "withheld": {"from_uid":
+/* Returns `bit` if job.withheld.<name> is true, and otherwise 0. For example, "withheld": {"from_uid":
  * true} says that the job has selected messages by user, but that the document leaves the name out. */
-static uint8_t get_withheld(const struct jvalue *job, const char *name, uint8_t condition)
+static uint8_t bit_if_withheld(const struct jvalue *job, const char *name, uint8_t bit)
 {
-    return get_bool(find_field(job, "withheld"), name) ? condition : 0;
+    return get_bool(find_field(job, "withheld"), name) ? bit : 0;
 }
 
 /* Parses the field "job" of a document. */
@@ -155,7 +155,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     struct certificate_job *job = arena_zero(arena, sizeof(*job));
 
     job->id = get_text(object, "job_id");
-    get_texts(object, delete_origin_given(&job->origin)); /* "operator" and "reason" */
+    read_texts_into(object, delete_origin_given(&job->origin)); /* "operator" and "reason" */
 
     /* The conditions by which the job has selected messages. */
     job->selection.before_ms = get_time(object, "before");
@@ -167,9 +167,9 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
 
     /* A document leaves out ("withholds") names of users and channels, which can be personal data. It only says which
      * kinds of names the job had, and gives a hash of them. */
-    job->selection.withheld = get_withheld(object, "from_uid", SELECTION_FROM_UID) |
-                              get_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
-                              get_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
+    job->selection.withheld = bit_if_withheld(object, "from_uid", SELECTION_FROM_UID) |
+                              bit_if_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
+                              bit_if_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
     job->selection.names_hash = get_text(object, "names_hash");
 
     job->has_blocked = get_bool(object, "block"); /* whether the job has barred its user from sending */
@@ -217,8 +217,8 @@ static bool is_cluster_identity(struct bytes text)
 
 /* Reads the fields that are the same in the statements of all members: the cluster, the delete or the job, and the
  * removed nodes. Also checks that the document has a known format. */
-static enum err read_shared(const struct jvalue *document, struct arena *arena, struct certificate_statement *ret,
-                            struct why *why)
+static enum err read_shared_fields(const struct jvalue *document, struct arena *arena,
+                                   struct certificate_statement *ret, struct why *why)
 {
     if (!has_kind(find_field(document, "format"), JVALUE_STRING))
         return why_set(why, ERR_BAD_FORMAT, "it is no certificate: it has no 'format'");
@@ -271,10 +271,10 @@ static bool read_slot(struct bytes text, uint32_t slots_count, struct certificat
     bool is_valid = number_parse(words_take(&text, ':'), slots_count - 1, &slot) &&
                     number_parse(words_take(&text, ':'), WORDS_NUMBER_MAX, &voters);
 
-    /* words_take has removed the first two fields from `text`. Keep the rest as `facts`: the verifier compares that
+    /* words_take has removed the first two fields from `text`. Keep the rest as results_text: the verifier compares that
      * text between the members, which must all state the same about this slot. */
-    *ret =
-        (struct certificate_slot){.slot = (uint32_t)slot, .voters = (uint32_t)MIN(voters, UINT32_MAX), .facts = text};
+    *ret = (struct certificate_slot){
+        .slot = (uint32_t)slot, .voters = (uint32_t)MIN(voters, UINT32_MAX), .results_text = text};
     ret->purged_from = read_node_set(words_take(&text, ':'));
 
     uint64_t *numbers[] = {&ret->deletes, &ret->messages, &ret->last_index, &ret->end_index};
@@ -309,9 +309,9 @@ static bool read_slots_of_job(const struct jvalue *member, struct arena *arena, 
 }
 
 /* Fills statement->slots for a certificate of a single delete, which concerns only one slot. `member` is the JSON
- * object with one member's own fields, and `subject` is the document's field "delete". Returns false if `member` lacks
+ * object with one member's own fields, and delete_object is the document's field "delete". Returns false if `member` lacks
  * the number of voters. */
-static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue *subject, struct arena *arena,
+static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue *delete_object, struct arena *arena,
                                 struct certificate_statement *statement)
 {
     uint64_t voters;
@@ -323,8 +323,8 @@ static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue
     struct certificate_slot *slot = arena_alloc(arena, sizeof(*slot));
     *slot = (struct certificate_slot){.slot = statement->record->slot % SLOTS_MAX,
                                       .voters = (uint32_t)MIN(voters, UINT32_MAX),
-                                      .purged_ms = get_time(subject, "purged_at"),
-                                      .purged_from = read_node_set(get_text(subject, "purged_from"))};
+                                      .purged_ms = get_time(delete_object, "purged_at"),
+                                      .purged_from = read_node_set(get_text(delete_object, "purged_from"))};
     statement->slots = slot;
     statement->slots_count = 1;
     return true;
@@ -398,7 +398,7 @@ enum err document_read(const struct jvalue *document, struct arena *arena, struc
 {
     struct certificate_statement shared = {0};
     *ret = (struct certificate){0};
-    enum err err = read_shared(document, arena, &shared, why);
+    enum err err = read_shared_fields(document, arena, &shared, why);
     if (err == OK)
         err = read_parts(document, &shared, arena, ret, why);
     if (err != OK)

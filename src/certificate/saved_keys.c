@@ -172,7 +172,7 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
     /* stated_by[slot] and same_signer_parts are sets of parts: bit i stands for certificate->parts[i]. */
     static_assert(CERTIFICATE_MEMBERS_MAX <= 64, "a set of parts has one bit for each");
     uint64_t stated_by[SLOTS_MAX] = {0}; /* by slot: the set of parts that have a statement about it */
-    uint8_t counts[SLOTS_MAX] = {0};     /* by slot: the number of different signers */
+    uint8_t signers_by_slot[SLOTS_MAX] = {0};
 
     /* Count the signers of each slot. One signer can have two parts, because a replaced node has an old and a new
      * key under the same name. It must count only once. */
@@ -183,7 +183,7 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
             uint32_t slot = statement->slots[k].slot;
             bool is_new_signer = (stated_by[slot] & same_signer_parts) == 0;
             if (is_new_signer)
-                counts[slot]++;
+                signers_by_slot[slot]++;
             stated_by[slot] |= 1ull << i;
         }
     }
@@ -191,7 +191,7 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
     uint32_t fewest = CERTIFICATE_MEMBERS_MAX;
     for (uint32_t slot = 0; slot < SLOTS_MAX; slot++)
         if (stated_by[slot] != 0)
-            fewest = MIN(fewest, counts[slot]);
+            fewest = MIN(fewest, signers_by_slot[slot]);
     return fewest;
 }
 
@@ -205,18 +205,18 @@ static enum err check_majority(uint32_t signers, const struct saved_keys *keys, 
     /* Too few have signed. But the certificate may be genuine, and date from when the cluster was smaller: 2 signers
      * are too few for 5 replicas, but were enough for 3. To give the user this hint, find the largest saved number
      * of replicas of which the signers are a majority. */
-    uint64_t most = keys->replicas, smaller_size = 0;
+    uint64_t max_replicas = keys->replicas, sufficient_for_replicas = 0;
     for (uint32_t i = 0; i < keys->count; i++)
         if (signers > keys->items[i].replicas / 2)
-            smaller_size = MAX(smaller_size, keys->items[i].replicas);
+            sufficient_for_replicas = MAX(sufficient_for_replicas, keys->items[i].replicas);
 
-    if (smaller_size == 0)
-        return why_set(why, ERR_NOT_FOUND, "the cluster has had %" PRIu64 " replicas, and only %u signed", most,
+    if (sufficient_for_replicas == 0)
+        return why_set(why, ERR_NOT_FOUND, "the cluster has had %" PRIu64 " replicas, and only %u signed", max_replicas,
                        signers);
     return why_set(why, ERR_NOT_FOUND,
                    "the cluster has had %" PRIu64 " replicas, and only %u signed. That was enough while it had %" PRIu64
                    ": if you got the certificate at that time, use only the lines with REPLICAS %" PRIu64,
-                   most, signers, smaller_size, smaller_size);
+                   max_replicas, signers, sufficient_for_replicas, sufficient_for_replicas);
 }
 
 enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, uint64_t *ret_replicas,

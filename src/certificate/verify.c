@@ -71,7 +71,7 @@ static enum err tally_statement(const struct certificate_statement *statement, s
         struct slot_tally *tally = &tallies[slot->slot];
         if (tally->first == NULL)
             tally->first = slot;
-        if (!bytes_is_equal(slot->facts, tally->first->facts))
+        if (!bytes_is_equal(slot->results_text, tally->first->results_text))
             return why_set(why, ERR_BAD_FORMAT, "node %" PRIu64 " and another one state different things about slot %u",
                            statement->node, slot->slot);
 
@@ -167,22 +167,22 @@ enum err certificate_verify(struct bytes text, struct arena *arena, struct certi
         return why_set(why, ERR_NOT_SUPPORTED, "the file does not begin with '{', so it is no certificate");
 
     const struct jvalue *document;
-    struct why fault = {.err = OK};
-    if (canonical_parse(text, arena, &document, &fault) != OK)
-        return why_set(why, ERR_BAD_FORMAT, "it is no certificate: %s", fault.text);
+    struct why parse_why = {.err = OK};
+    if (canonical_parse(text, arena, &document, &parse_why) != OK)
+        return why_set(why, ERR_BAD_FORMAT, "it is no certificate: %s", parse_why.text);
 
-    struct certificate found;
-    enum err err = document_read(document, arena, &found, why);
+    struct certificate certificate;
+    enum err err = document_read(document, arena, &certificate, why);
     if (err == OK)
-        err = check_signatures(document, &found, why);
+        err = check_signatures(document, &certificate, why);
     if (err == OK)
-        err = check_nodes_differ(&found, why);
+        err = check_nodes_differ(&certificate, why);
     if (err == OK)
-        err = check_majorities(&found, why);
+        err = check_majorities(&certificate, why);
     if (err == OK)
-        err = check_total(document, &found, arena, why);
+        err = check_total(document, &certificate, arena, why);
 
     if (err == OK)
-        *ret = found;
+        *ret = certificate;
     return err;
 }

@@ -16,9 +16,9 @@ static enum err add_server(struct client_access *access, const char *text, struc
     if (err != OK)
         return err;
 
-    char normal[CLIENT_URL_SERVER_MAX_BYTES];
-    client_url_print_server(&server, normal);
-    return flag_list_add(&access->servers, normal, why);
+    char url[CLIENT_URL_SERVER_MAX_BYTES];
+    client_url_print_server(&server, url);
+    return flag_list_add(&access->servers, url, why);
 }
 
 /* Returns `flag`, the value of a flag, or if that is NULL the value of the environment variable. Returns NULL if the
@@ -46,7 +46,7 @@ enum err client_access_init(struct client_access *access, const struct flag_list
     access->ca_file = flag_or_env(access->ca_file, "LETHE_CACERT");
     if (err == OK && access->servers.count == 0) /* for example, LETHE_SERVER has only commas */
         err = why_set(why, ERR_BAD_PARAMETER, "no server given");
-    if (err == OK && access->token != NULL && !client_is_plain(access->token))
+    if (err == OK && access->token != NULL && !client_is_header_safe(access->token))
         err = why_set(why, ERR_BAD_PARAMETER, "a token must be printable ASCII without spaces");
     return err;
 }

@@ -7,7 +7,7 @@
  * text for each attempt that failed. A reply is streamed if its body goes to request->on_data in pieces.
  *
  * libcurl repeats a request when a reused connection turns out to be dead. That is wrong for a write, which the
- * server may already have applied, so on_request prevents it unless the request may be repeated. */
+ * server may already have applied, so on_before_send prevents it unless the request may be repeated. */
 #include "client/client.h"
 
 #include "base/alloc.h"
@@ -31,7 +31,7 @@ struct client {
     CURL *curl;                        /* owned */
     char *servers[CLIENT_SERVERS_MAX]; /* owned */
     size_t servers_count;
-    size_t current; /* index of the server that answered last */
+    size_t preferred_server; /* index of the server that answered last */
     uint32_t timeout_ms;
     char *token; /* owned; NULL: none */
     char error[CURL_ERROR_SIZE];
@@ -93,7 +93,7 @@ void client_free(struct client *client)
     free(client);
 }
 
-bool client_is_plain(const char *text)
+bool client_is_header_safe(const char *text)
 {
     while (*text > ' ' && *text < 0x7f)
         text++;
@@ -102,7 +102,7 @@ bool client_is_plain(const char *text)
 
 void client_skip_server(struct client *client)
 {
-    client->current = (client->current + 1) % client->servers_count;
+    client->preferred_server = (client->preferred_server + 1) % client->servers_count;
 }
 
 size_t client_servers_count(const struct client *client)
@@ -130,7 +130,7 @@ void client_reply_done(struct client_reply *reply)
 }
 
 /* Clears the reply for the next attempt, but keeps reply->faults, the errors of the servers tried so far. */
-static void reply_clear(struct client_reply *reply)
+static void reply_clear_except_faults(struct client_reply *reply)
 {
     struct client_reply old = *reply;
     *reply = (struct client_reply){.body = old.body, .next = old.next, .faults = old.faults};
@@ -175,7 +175,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
             attempt->has_streamed = true;
             attempt->reply->status = (int)status;
             bool wants_more = request->on_data(bytes_of(data, len), request->arg);
-            attempt->reply->is_ended = !wants_more;
+            attempt->reply->is_stopped_by_caller = !wants_more;
             return wants_more ? len : 0;
         }
     }
@@ -191,7 +191,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
 /* Called by libcurl just before it sends the request. Sets is_sent, because from now on the server may apply the
  * request. If a reused connection turns out to be dead, libcurl connects again by itself, and calls this a second
  * time. The server might then apply a write twice, so abort unless repeating is harmless. */
-static int on_request(void *arg, char *remote_ip, char *local_ip, int remote_port, int local_port)
+static int on_before_send(void *arg, char *remote_ip, char *local_ip, int remote_port, int local_port)
 {
     struct server_attempt *attempt = arg;
     (void)remote_ip;
@@ -213,9 +213,9 @@ static void add_header(struct curl_slist **list, const char *name, const char *v
 {
     struct buf line = BUF_INIT;
     buf_printf(&line, "%s:%s%s", name, value[0] != '\0' ? " " : "", value);
-    struct curl_slist *more = curl_slist_append(*list, buf_string(&line));
-    assert(more != NULL && "out of memory");
-    *list = more;
+    struct curl_slist *extended = curl_slist_append(*list, buf_string(&line));
+    assert(extended != NULL && "out of memory");
+    *list = extended;
     buf_done(&line);
 }
 
@@ -278,7 +278,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, attempt);
-    curl_easy_setopt(curl, CURLOPT_PREREQFUNCTION, on_request);
+    curl_easy_setopt(curl, CURLOPT_PREREQFUNCTION, on_before_send);
     curl_easy_setopt(curl, CURLOPT_PREREQDATA, attempt);
 
     /* A request without a time limit fails only if less than one byte per second arrives for SILENCE_MAX_S. */
@@ -289,18 +289,18 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
 
     set_method(curl, request);
     CURLcode code = curl_easy_perform(curl);
-    if (code == CURLE_ABORTED_BY_CALLBACK) /* on_request has stopped libcurl from resending */
+    if (code == CURLE_ABORTED_BY_CALLBACK) /* on_before_send has stopped libcurl from resending */
         (void)snprintf(client->error, sizeof(client->error), "the connection was closed without a reply");
 
     /* Collect the results. on_body has already set the status of a streamed reply. */
-    struct curl_header *next = NULL;
+    struct curl_header *header = NULL;
     long status = 0;
     if (code == CURLE_OK) {
         curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
 
         /* Either header tells the caller where to continue: at another path, or at the next page of a list. */
-        if (find_header(curl, "Location", &next) || find_header(curl, "Lethe-Next-Cursor", &next))
-            buf_append_string(&attempt->reply->next, next->value);
+        if (find_header(curl, "Location", &header) || find_header(curl, "Lethe-Next-Cursor", &header))
+            buf_append_string(&attempt->reply->next, header->value);
     }
     if (!attempt->has_streamed)
         attempt->reply->status = (int)status;
@@ -319,13 +319,13 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
 static CURLcode try_server_retrying_502(struct client *client, const char *server, struct server_attempt *attempt)
 {
     for (int retries = attempt->request->may_repeat ? GATEWAY_RETRIES : 0; retries >= 0; retries--) {
-        reply_clear(attempt->reply);
+        reply_clear_except_faults(attempt->reply);
         CURLcode code = try_server(client, server, attempt);
         if (code != CURLE_OK || attempt->reply->status != 502)
             return code;
     }
 
-    reply_clear(attempt->reply);
+    reply_clear_except_faults(attempt->reply);
     attempt->reply->server = server;
     (void)snprintf(client->error, sizeof(client->error), "502: the proxy got no reply from its node");
     return CURLE_GOT_NOTHING;
@@ -341,21 +341,21 @@ static enum err record_fault(struct client *client, struct client_reply *reply, 
     return why_set(why, err, "%s: %s", reply->server, text);
 }
 
-/* Adds a 503 reply to the list of faults. Copies the first such reply to *refusal, which client_call returns if no
+/* Adds a 503 reply to the list of faults. Copies the first such reply to *first_503, which client_call returns if no
  * other server answers. */
-static void record_refusal(struct client_reply *reply, struct client_reply *refusal)
+static void record_503(struct client_reply *reply, struct client_reply *first_503)
 {
     buf_printf(&reply->faults, "%s: ", reply->server);
     client_print_problem(reply->status, buf_bytes(&reply->body), &reply->faults);
     buf_append_string(&reply->faults, "\n");
 
-    if (refusal->server != NULL)
+    if (first_503->server != NULL)
         return;
-    refusal->server = reply->server;
-    buf_append_bytes(&refusal->body, buf_bytes(&reply->body));
+    first_503->server = reply->server;
+    buf_append_bytes(&first_503->body, buf_bytes(&reply->body));
 }
 
-/* Tries the servers in turn until one answers with a status other than 503. The first 503 reply is saved in *refusal,
+/* Tries the servers in turn until one answers with a status other than 503. The first 503 reply is saved in *first_503,
  * so that client_call can return it if no server does better.
  *
  * If no server answers, the error tells the caller whether the request may have had an effect:
@@ -364,32 +364,32 @@ static void record_refusal(struct client_reply *reply, struct client_reply *refu
  *   ERR_OUTCOME_UNKNOWN  a write was sent but got no reply, so it may have been applied
  *   ERR_TOO_LARGE        a server has replied, but with more than BODY_MAX_BYTES */
 static enum err try_servers(struct client *client, const struct client_request *request, struct client_reply *reply,
-                            struct client_reply *refusal, struct why *why)
+                            struct client_reply *first_503, struct why *why)
 {
-    size_t tries = request->only_one_server ? 1 : client->servers_count;
-    size_t first_index = request->only_one_server ? request->server : client->current;
+    size_t servers_to_try = request->only_one_server ? 1 : client->servers_count;
+    size_t first_index = request->only_one_server ? request->server : client->preferred_server;
     enum err err_if_sent = request->method == CLIENT_GET ? ERR_TIMEOUT : ERR_OUTCOME_UNKNOWN;
-    struct why reported_why = {.err = ERR_IO};
+    struct why error_to_return = {.err = ERR_IO};
     assert(first_index < client->servers_count);
 
-    for (size_t i = 0; i < tries; i++) {
+    for (size_t i = 0; i < servers_to_try; i++) {
         size_t index = (first_index + i) % client->servers_count;
         struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
-        struct why attempt_why = {0};
+        struct why attempt_error = {0};
         CURLcode code = try_server_retrying_502(client, client->servers[index], &attempt);
 
         /* The normal case: a complete reply other than 503. A stream that the caller's on_data has stopped on
-         * purpose (is_ended) is an answer too, although libcurl reports an error for it. */
-        bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_ended;
+         * purpose (is_stopped_by_caller) is an answer too, although libcurl reports an error for it. */
+        bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_stopped_by_caller;
         if (is_answered || attempt.has_streamed)
-            client->current = index; /* the next request begins at this server */
+            client->preferred_server = index; /* the next request begins at this server */
         if (is_answered)
             return OK;
 
         /* A streamed reply has broken off. Do not try the next server: on_data would get the beginning twice. Drop
          * the saved 503, if any, so that client_call reports the broken stream. */
         if (attempt.has_streamed) {
-            client_reply_done(refusal);
+            client_reply_done(first_503);
             return record_fault(client, reply, ERR_TIMEOUT, code, why);
         }
         if (attempt.is_too_large)
@@ -397,47 +397,47 @@ static enum err try_servers(struct client *client, const struct client_request *
 
         /* This server has replied 503. It has not applied the request, so try the next one. */
         if (code == CURLE_OK) {
-            record_refusal(reply, refusal);
+            record_503(reply, first_503);
             continue;
         }
 
         /* This server has not replied. Only one error can be returned, and normally it is the first. But ERR_IO
          * promises that the request was never sent, so it must give way to the error of an attempt that has sent it. */
-        record_fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &attempt_why);
-        bool is_first_error = reported_why.text[0] == '\0';
-        if (is_first_error || (reported_why.err == ERR_IO && attempt.is_sent))
-            reported_why = attempt_why;
+        record_fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &attempt_error);
+        bool is_first_error = error_to_return.text[0] == '\0';
+        if (is_first_error || (error_to_return.err == ERR_IO && attempt.is_sent))
+            error_to_return = attempt_error;
 
         /* The server may have applied the request, so the next one gets it only if the caller allows that. */
         if (attempt.is_sent && !request->may_repeat)
             break;
     }
-    return why_set(why, reported_why.err, "%s", reported_why.text);
+    return why_set(why, error_to_return.err, "%s", error_to_return.text);
 }
 
 enum err client_call(struct client *client, const struct client_request *request, struct client_reply *reply,
                      struct why *why)
 {
-    struct client_reply refusal = {0};
+    struct client_reply first_503 = {0};
     struct why call_why = {0};
     buf_clear(&reply->faults);
-    enum err err = try_servers(client, request, reply, &refusal, &call_why);
+    enum err err = try_servers(client, request, reply, &first_503, &call_why);
 
     /* If one server has replied 503 and the others have failed, return the saved 503, because its body gives a
      * reason. But a 503 promises that nothing was changed. So it may replace only the errors that promise the same:
      * ERR_IO (not sent) and ERR_TIMEOUT (a GET without a reply). A broken stream gives ERR_TIMEOUT too, but then
      * try_servers has dropped the 503. */
-    bool has_saved_503 = refusal.server != NULL;
-    bool is_refused = has_saved_503 && (err == ERR_IO || err == ERR_TIMEOUT);
-    if (is_refused) {
-        reply_clear(reply);
+    bool has_saved_503 = first_503.server != NULL;
+    bool returns_503 = has_saved_503 && (err == ERR_IO || err == ERR_TIMEOUT);
+    if (returns_503) {
+        reply_clear_except_faults(reply);
         reply->status = 503;
-        reply->server = refusal.server;
-        buf_append_bytes(&reply->body, buf_bytes(&refusal.body));
+        reply->server = first_503.server;
+        buf_append_bytes(&reply->body, buf_bytes(&first_503.body));
     }
 
-    client_reply_done(&refusal);
-    if (err == OK || is_refused)
+    client_reply_done(&first_503);
+    if (err == OK || returns_503)
         return OK;
     return why_set(why, err, "%s", call_why.text);
 }

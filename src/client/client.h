@@ -48,14 +48,14 @@ struct client_request {
 struct client_reply {
     int status;
     struct buf body;
-    struct buf next;    /* value of the header Location, or else of Lethe-Next-Cursor; empty if absent */
-    struct buf faults;  /* one line for each server that could not be reached or replied 503 */
-    bool is_ended;      /* on_data ended the transfer */
-    const char *server; /* URL of the server that answered; borrowed from the client */
+    struct buf next;           /* value of the header Location, or else of Lethe-Next-Cursor; empty if absent */
+    struct buf faults;         /* one line for each server that could not be reached or replied 503 */
+    bool is_stopped_by_caller; /* on_data ended the transfer */
+    const char *server;        /* URL of the server that answered; borrowed from the client */
 };
 
 /* True if text is printable ASCII without spaces, and so can be the value of a header. */
-bool client_is_plain(const char *text);
+bool client_is_header_safe(const char *text);
 /* Creates a client, which the caller frees with client_free. It connects only when it sends a request. */
 struct client *client_new(const struct client_options *options);
 void client_free(struct client *client); /* may be NULL */

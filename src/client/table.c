@@ -68,26 +68,26 @@ static size_t width_of_character(uint32_t code)
  * columns. An invalid byte counts as one. */
 static size_t width_of(const char *text)
 {
-    size_t ret = 0;
+    size_t width = 0;
     while (*text != '\0') {
         /* Decode one character of UTF-8. If 1, 2 or 3 bytes follow, the first byte has 5, 4 or 3 bits of the code
          * point. Each following byte has the form 10xxxxxx, and adds 6 bits. */
-        uint8_t c = (uint8_t)*text++;
-        unsigned more = continuation_bytes(c);
-        uint32_t code = more == 0 ? c : c & (0x3fu >> more);
-        for (; more > 0 && ((uint8_t)*text & 0xc0) == 0x80; more--)
+        uint8_t first_byte = (uint8_t)*text++;
+        unsigned bytes_left = continuation_bytes(first_byte);
+        uint32_t code = bytes_left == 0 ? first_byte : first_byte & (0x3fu >> bytes_left);
+        for (; bytes_left > 0 && ((uint8_t)*text & 0xc0) == 0x80; bytes_left--)
             code = code << 6 | ((uint8_t)*text++ & 0x3fu);
-        ret += width_of_character(code);
+        width += width_of_character(code);
     }
-    return ret;
+    return width;
 }
 
 void client_append_printable(struct bytes text, struct buf *out)
 {
     for (size_t i = 0, len; i < text.len; i += len) {
-        uint32_t unsafe;
-        len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe);
-        if (unsafe == UTF8_SAFE)
+        uint32_t unsafe_code;
+        len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe_code);
+        if (unsafe_code == UTF8_SAFE)
             buf_append(out, text.data + i, len);
         else
             buf_put_u8(out, '?');

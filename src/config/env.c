@@ -26,19 +26,19 @@ static void env_name(const char *key, char ret_name[NAME_MAX_BYTES])
     ret_name[at] = '\0';
 }
 
-/* Returns whether the first len bytes of `name`, which need not end there, equal `wanted`. */
-static bool name_equals(const char *name, size_t len, const char *wanted)
+/* Returns whether the first len bytes of `name`, which need not end there, equal `other`. */
+static bool name_equals(const char *name, size_t len, const char *other)
 {
-    return strlen(wanted) == len && memcmp(name, wanted, len) == 0;
+    return strlen(other) == len && memcmp(name, other, len) == 0;
 }
 
 /* Returns the option that a variable of this name sets, or CONFIG_OPTIONS_COUNT if there is none. */
 static enum config_option find_option(const char *name, size_t len)
 {
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
-        char wanted[NAME_MAX_BYTES];
-        env_name(config_table_rows[i].key, wanted);
-        if (name_equals(name, len, wanted))
+        char candidate[NAME_MAX_BYTES];
+        env_name(config_table_rows[i].key, candidate);
+        if (name_equals(name, len, candidate))
             return (enum config_option)i;
     }
     return CONFIG_OPTIONS_COUNT;
@@ -71,13 +71,13 @@ static enum err set_from_file(struct config *config, enum config_option option, 
 }
 
 /* The options that variables have set so far, to detect one that is set twice. */
-struct seen {
-    const char *names[CONFIG_OPTIONS_COUNT]; /* borrowed: the variable that set the option */
+struct seen_options {
+    const char *variable_by_option[CONFIG_OPTIONS_COUNT]; /* borrowed: the variable that set the option */
 };
 
 /* Sets the option that one LETHE_ variable names. `variable` is "NAME=VALUE". `seen` records which options earlier
  * variables have set. */
-static enum err load_variable(struct config *config, const char *variable, struct seen *seen, struct why *why)
+static enum err load_variable(struct config *config, const char *variable, struct seen_options *seen, struct why *why)
 {
     size_t name_len = strcspn(variable, "=");
     const char *value = variable[name_len] == '=' ? variable + name_len + 1 : "";
@@ -101,9 +101,9 @@ static enum err load_variable(struct config *config, const char *variable, struc
     }
 
     /* If both NAME and NAME_FILE are set, refuse to guess which one is meant. */
-    if (seen->names[option] != NULL)
+    if (seen->variable_by_option[option] != NULL)
         return why_set(why, ERR_BAD_CONFIG, "'%s' is set by two environment variables", config_table_rows[option].key);
-    seen->names[option] = variable;
+    seen->variable_by_option[option] = variable;
 
     enum err err = from_file ? set_from_file(config, option, value, why)
                              : config_table_set(config, option, value, CONFIG_ENV, why);
@@ -114,7 +114,7 @@ static enum err load_variable(struct config *config, const char *variable, struc
 
 enum err config_env_load(struct config *config, char *const *environment, struct why *why)
 {
-    struct seen seen = {0};
+    struct seen_options seen = {0};
     enum err err = OK;
     for (size_t i = 0; environment[i] != NULL && err == OK; i++)
         if (strncmp(environment[i], ENV_PREFIX, strlen(ENV_PREFIX)) == 0)

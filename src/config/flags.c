@@ -19,7 +19,7 @@ struct command_line {
         struct config *config;
         enum config_option option;
     } options[CONFIG_OPTIONS_COUNT];
-    bool actions[CONFIG_VERSION + 1]; /* by enum config_action: whether its flag was given */
+    bool is_action_requested[CONFIG_VERSION + 1]; /* by enum config_action: whether its flag was given */
     const char *file;
     struct arena texts; /* names and help of the flags */
 };
@@ -38,15 +38,15 @@ static enum err set_option(const struct flag *flag, const char *text, struct why
  * struct config. */
 static enum err set_key_value(const struct flag *flag, const char *pair, struct why *why)
 {
-    size_t len = strcspn(pair, "=");
-    if (pair[len] != '=')
+    size_t key_len = strcspn(pair, "=");
+    if (pair[key_len] != '=')
         return why_set(why, ERR_BAD_CONFIG, "--set needs KEY=VALUE, not '%.60s'", pair);
 
-    char *key = alloc_string_len(pair, len);
+    char *key = alloc_string_len(pair, key_len);
     enum config_option option = config_table_find(key); /* CONFIG_OPTIONS_COUNT if there is none */
     enum err err = option == CONFIG_OPTIONS_COUNT
                        ? config_table_unknown(key, why)
-                       : config_table_set(flag->target, option, pair + len + 1, CONFIG_FLAG, why);
+                       : config_table_set(flag->target, option, pair + key_len + 1, CONFIG_FLAG, why);
     free(key);
 
     if (err != OK)
@@ -87,12 +87,12 @@ static void command_line_init(struct command_line *line, struct config *config)
     *line = (struct command_line){.flags = {
         FLAG("config", 0, TEXT, &line->file, "FILE", "read the configuration from this YAML file"),
         FLAG("set", 0, TEXT, config, "KEY=VALUE", "set an option by its key in the file", .set = set_key_value),
-        FLAG("check-config", 0, SWITCH, &line->actions[CONFIG_CHECK], NULL, "check the configuration and exit"),
-        FLAG("print-config", 0, SWITCH, &line->actions[CONFIG_PRINT], NULL, "print the effective configuration and exit"),
-        FLAG("annotated", 0, SWITCH, &line->actions[CONFIG_ANNOTATED], NULL, "with --print-config: print all options with descriptions and defaults"),
+        FLAG("check-config", 0, SWITCH, &line->is_action_requested[CONFIG_CHECK], NULL, "check the configuration and exit"),
+        FLAG("print-config", 0, SWITCH, &line->is_action_requested[CONFIG_PRINT], NULL, "print the effective configuration and exit"),
+        FLAG("annotated", 0, SWITCH, &line->is_action_requested[CONFIG_ANNOTATED], NULL, "with --print-config: print all options with descriptions and defaults"),
         FLAG("data-dir", 0, TEXT, &line->options[CONFIG_OPTION_data_dir], "DIR", "the same as --node-data-dir", .set = set_option),
-        FLAG("version", 0, SWITCH, &line->actions[CONFIG_VERSION], NULL, "show the version"),
-        [GENERAL_FLAGS - 1] = FLAG("help", 'h', SWITCH, &line->actions[CONFIG_HELP], NULL, "show this help"),
+        FLAG("version", 0, SWITCH, &line->is_action_requested[CONFIG_VERSION], NULL, "show the version"),
+        [GENERAL_FLAGS - 1] = FLAG("help", 'h', SWITCH, &line->is_action_requested[CONFIG_HELP], NULL, "show this help"),
     }};
     /* clang-format on */
     arena_init(&line->texts);
@@ -117,10 +117,10 @@ enum err config_flags_load(struct config *config, int argc, char *const *argv, e
     if (err != OK)
         return why_set(why, ERR_BAD_CONFIG, "%s", parse_why.text);
 
-    /* Flags such as --help and --version have set their element of line.actions. If several are set, the highest
+    /* Flags such as --help and --version have set their element of line.is_action_requested. If several are set, the highest
      * wins. So search down from the highest, CONFIG_VERSION, to CONFIG_RUN, which needs no flag. */
     *ret_action = CONFIG_VERSION;
-    while (*ret_action != CONFIG_RUN && !line.actions[*ret_action])
+    while (*ret_action != CONFIG_RUN && !line.is_action_requested[*ret_action])
         (*ret_action)--;
 
     *ret_file = line.file;

@@ -24,12 +24,12 @@ static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
 }
 
 /* Adapts to the machine those limits of the HTTP server that the operator has not set. Such an option still holds its
- * default, which serves as one bound of its new value. `threads` is the number that the machine can afford. */
-static void fit_http_defaults(struct config *config, uint64_t threads, uint64_t machine_bytes)
+ * default, which serves as one bound of its new value. affordable_threads is the number that the machine can afford. */
+static void fit_http_defaults(struct config *config, uint64_t affordable_threads, uint64_t machine_bytes)
 {
     /* A large machine gets more threads than the default. */
     if (config->sources[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
-        config->threads = clamp(threads, /* least */ config->threads, HTTP_THREADS_MOST);
+        config->threads = clamp(affordable_threads, /* least */ config->threads, HTTP_THREADS_MOST);
 
     /* A small machine gets lower limits than the defaults. The bodies of requests and replies may take an eighth of its
      * memory, and the connections another eighth. */
@@ -47,8 +47,8 @@ void config_fit_machine(struct config *config, struct process_limits limits)
 
     /* The machine affords one thread for every two processors, or fewer if memory is short. The store gets that many
      * threads here, and the HTTP server gets as many in fit_http_defaults. */
-    uint64_t threads = MIN(limits.processors / 2, machine_bytes / THREAD_MEMORY_BYTES);
-    config->store_threads = (uint32_t)clamp(threads, STORE_THREADS_LEAST, STORE_THREADS_MOST);
+    uint64_t affordable_threads = MIN(limits.processors / 2, machine_bytes / THREAD_MEMORY_BYTES);
+    config->store_threads = (uint32_t)clamp(affordable_threads, STORE_THREADS_LEAST, STORE_THREADS_MOST);
 
     /* A write passes through several buffers, and each of them may grow to this size. */
     config->buffer_bytes = clamp(machine_bytes / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);
@@ -63,5 +63,5 @@ void config_fit_machine(struct config *config, struct process_limits limits)
                           " MiB, so the system may kill the node: lower it",
                           (uint64_t)(machine_bytes / CONFIG_MIB));
 
-    fit_http_defaults(config, threads, machine_bytes);
+    fit_http_defaults(config, affordable_threads, machine_bytes);
 }

@@ -58,13 +58,14 @@ static void print_new_headings(const char *previous_key, const char *key, bool a
     size_t depth = 0;
 
     /* Each dot in the key ends the name of a section: "http.tls.key" is in "http" and in "http.tls". */
-    for (const char *name = key, *dot; (dot = strchr(name, '.')) != NULL; name = dot + 1, depth++) {
-        size_t section_len = (size_t)(dot - key);
-        bool has_heading_already = strncmp(previous_key, key, section_len) == 0 && previous_key[section_len] == '.';
+    for (const char *heading = key, *dot; (dot = strchr(heading, '.')) != NULL; heading = dot + 1, depth++) {
+        size_t key_prefix_len = (size_t)(dot - key);
+        bool has_heading_already =
+            strncmp(previous_key, key, key_prefix_len) == 0 && previous_key[key_prefix_len] == '.';
         if (has_heading_already)
             continue;
 
-        const char *help = annotated ? section_help(key, section_len) : NULL;
+        const char *help = annotated ? section_help(key, key_prefix_len) : NULL;
         if (annotated)
             buf_append_string(out, "\n");
         if (help != NULL) {
@@ -73,7 +74,7 @@ static void print_new_headings(const char *previous_key, const char *key, bool a
         }
 
         print_indent(depth, out);
-        buf_printf(out, "%.*s:\n", (int)(dot - name), name);
+        buf_printf(out, "%.*s:\n", (int)(dot - heading), heading);
     }
 }
 
@@ -85,7 +86,7 @@ static const char *last_word(const char *key)
 
 void config_print(const struct config *config, struct buf *out)
 {
-    static const char *const changes[] = {
+    static const char *const change_texts[] = {
         [CONFIG_CHANGE_RELOAD] = "reload", [CONFIG_CHANGE_RESTART] = "restart", [CONFIG_CHANGE_CREATION] = "fixed"};
     const char *previous_key = "";
     buf_append_string(out, "# Comments: source of the value, and what applies a change (reload is SIGHUP).\n");
@@ -105,7 +106,7 @@ void config_print(const struct config *config, struct buf *out)
         size_t column = out->len - start;
         int padding = column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0;
         buf_printf(out, "%*s # %s, %s\n", padding, "", config_source_name(config->sources[i]),
-                   changes[config_table_rows[i].change]);
+                   change_texts[config_table_rows[i].change]);
         previous_key = key;
     }
 }
@@ -114,9 +115,9 @@ void config_print(const struct config *config, struct buf *out)
  * from 1 to 128 threads. Applied by a restart." */
 static void print_allowed_values(const struct config_row *row, struct buf *out)
 {
-    static const char *const changes[] = {[CONFIG_CHANGE_RELOAD] = " Applied by a reload (SIGHUP).\n",
-                                          [CONFIG_CHANGE_RESTART] = " Applied by a restart.\n",
-                                          [CONFIG_CHANGE_CREATION] = " Cannot be changed later.\n"};
+    static const char *const change_texts[] = {[CONFIG_CHANGE_RELOAD] = " Applied by a reload (SIGHUP).\n",
+                                               [CONFIG_CHANGE_RESTART] = " Applied by a restart.\n",
+                                               [CONFIG_CHANGE_CREATION] = " Cannot be changed later.\n"};
     const struct config_type_row *type = &config_table_types[row->type];
     buf_printf(out, "Must be %s", type->form);
     bool is_numeric = type->units[0].name != NULL; /* other types have an empty list of units */
@@ -128,7 +129,7 @@ static void print_allowed_values(const struct config_row *row, struct buf *out)
     /* row->unit ends the sentence: "threads" in the example above, or "text|json" after "Must be one of". It may be
      * empty. */
     buf_printf(out, "%s%s.", row->unit[0] != '\0' ? " " : "", row->unit);
-    buf_append_string(out, changes[row->change]);
+    buf_append_string(out, change_texts[row->change]);
 }
 
 static const char annotated_head[] =

@@ -22,16 +22,16 @@ static bool starts_with(const char *text, const char *prefix)
 
 /* Checks that address is "host:port" or "[v6]:port", and sets *ret_host to its host without brackets. *ret_host
  * points into address. */
-static enum err split_address(const char *address, struct bytes *ret_host, struct why *why)
+static enum err parse_address(const char *address, struct bytes *ret_host, struct why *why)
 {
     const char *colon = strrchr(address, ':');
-    size_t len = colon != NULL ? (size_t)(colon - address) : 0;
-    struct bytes host = bytes_of(address, len);
+    size_t len_before_colon = colon != NULL ? (size_t)(colon - address) : 0;
+    struct bytes host = bytes_of(address, len_before_colon);
     uint64_t port = 0;
 
-    if (len >= 2 && address[0] == '[' && address[len - 1] == ']')
-        host = bytes_of(address + 1, len - 2);
-    else if (memchr(address, ':', len) != NULL)
+    if (len_before_colon >= 2 && address[0] == '[' && address[len_before_colon - 1] == ']')
+        host = bytes_of(address + 1, len_before_colon - 2);
+    else if (memchr(address, ':', len_before_colon) != NULL)
         return why_set(why, ERR_BAD_CONFIG, "an IPv6 address must have brackets: '%s'", address);
 
     if (host.len == 0) /* also if there is no colon */
@@ -47,7 +47,7 @@ static enum err split_address(const char *address, struct bytes *ret_host, struc
 static bool is_loopback(const char *address)
 {
     struct bytes host;
-    if (split_address(address, &host, NULL) != OK)
+    if (parse_address(address, &host, NULL) != OK)
         return false;
     /* The host is numeric if digits and dots reach up to the port's colon. A name such as 127.example.com is not a
      * loopback address. */
@@ -60,10 +60,10 @@ static bool is_loopback(const char *address)
 /* Checks that `address`, the value of `option`, is host:port. The error names the option. */
 static enum err check_address(enum config_option option, const char *address, bool may_be_empty, struct why *why)
 {
-    struct bytes host;
+    struct bytes unused_host;
     if (may_be_empty && address[0] == '\0')
         return OK;
-    enum err err = split_address(address, &host, why);
+    enum err err = parse_address(address, &unused_host, why);
     if (err != OK)
         why_wrap(why, "option '%s'", config_key(option));
     return err;
@@ -89,11 +89,11 @@ static enum err check_addresses(const struct config *config, struct why *why)
 static enum err parse_member(const char *text, struct config_member *ret_member, struct why *why)
 {
     const char *address = NULL;
-    struct why fault = {0};
+    struct why split_why = {0};
     struct bytes unused_host;
-    if (name_split_member(text, ret_member->name, &address, &fault) != OK)
-        return why_set(why, ERR_BAD_CONFIG, "member %s", fault.text);
-    enum err err = split_address(address, &unused_host, why);
+    if (name_split_member(text, ret_member->name, &address, &split_why) != OK)
+        return why_set(why, ERR_BAD_CONFIG, "member %s", split_why.text);
+    enum err err = parse_address(address, &unused_host, why);
     if (err != OK) {
         why_wrap(why, "member '%s'", text);
         return err;
@@ -103,7 +103,7 @@ static enum err parse_member(const char *text, struct config_member *ret_member,
 }
 
 /* Sets the text option *field to `host` with the port of `address`: "db1" and "0.0.0.0:5001" give "db1:5001". */
-static void set_address(const char **field, struct bytes host, const char *address)
+static void set_host_and_port(const char **field, struct bytes host, const char *address)
 {
     struct buf text = BUF_INIT;
     buf_append(&text, host.data, host.len);
@@ -123,13 +123,13 @@ static void derive_addresses(struct config *config, const char *member_address)
     /* Listen on the member's address if it is an IP address or localhost. With any other name, listen on all
      * interfaces: Debian's /etc/hosts maps the machine's own name to loopback, which other nodes cannot reach. */
     if (config->cluster_listen[0] == '\0')
-        set_address(&config->cluster_listen, is_ip_address || is_loopback(member_address) ? host : all_interfaces,
-                    member_address);
+        set_host_and_port(&config->cluster_listen, is_ip_address || is_loopback(member_address) ? host : all_interfaces,
+                          member_address);
 
     /* No one can connect to "all interfaces", so advertise the host of the member's address instead. */
     bool listens_on_all = starts_with(config->listen, "0.0.0.0:") || starts_with(config->listen, "[::]:");
     if (config->http_advertise[0] == '\0' && listens_on_all)
-        set_address(&config->http_advertise, host, config->listen);
+        set_host_and_port(&config->http_advertise, host, config->listen);
 }
 
 static int compare_member_names(const void *a, const void *b)
@@ -141,7 +141,7 @@ static int compare_member_names(const void *a, const void *b)
  * 'node.name'. If that option is not set, it is the member named like this host ("db1" for db1.example.com), or the
  * only member of a list of one.
  * The node then takes its name from that member, and also the defaults of its own addresses. */
-static enum err find_self(struct config *config, struct why *why)
+static enum err adopt_own_member(struct config *config, struct why *why)
 {
     char host[256] = "";
     bool is_name_set = config->name[0] != '\0';
@@ -149,11 +149,11 @@ static enum err find_self(struct config *config, struct why *why)
         host[0] = '\0';
     host[strcspn(host, ".")] = '\0';
 
-    const char *wanted = is_name_set ? config->name : host;
+    const char *own_name = is_name_set ? config->name : host;
     bool is_only_member = !is_name_set && config->members_count == 1;
     for (size_t i = 0; i < config->members_count; i++) {
         const struct config_member *member = &config->members[i];
-        if (is_only_member || strcmp(member->name, wanted) == 0) {
+        if (is_only_member || strcmp(member->name, own_name) == 0) {
             config_table_set_string(&config->name, member->name);
             derive_addresses(config, member->address);
             return OK;
@@ -194,13 +194,13 @@ static enum err parse_members(struct config *config, struct why *why)
     }
 
     qsort(config->members, count, sizeof(*config->members), compare_member_names);
-    return find_self(config, why);
+    return adopt_own_member(config, why);
 }
 
-/* Refuses a non-loopback address without authentication. `credentials` names the option that enables authentication,
+/* Refuses a non-loopback address without authentication. option_to_advise names the option that enables authentication,
  * for the error message. */
 static enum err check_authenticated(const struct config *config, enum config_option option, const char *address,
-                                    bool has_credentials, const char *credentials, struct why *why)
+                                    bool has_credentials, const char *option_to_advise, struct why *why)
 {
     if (has_credentials || config->auth_allow_insecure || is_loopback(address))
         return OK;
@@ -208,7 +208,7 @@ static enum err check_authenticated(const struct config *config, enum config_opt
                    "'%s' is %s, which is reachable from other machines without authentication: set "
                    "%s, use a loopback address, or, in a trusted network, set "
                    "'auth.allow_insecure: true'",
-                   config_key(option), address, credentials);
+                   config_key(option), address, option_to_advise);
 }
 
 /* The modules that log messages. */
@@ -256,10 +256,10 @@ static size_t host_len_of(const char *text)
     if (text[0] != '[')
         return strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789-._");
 
-    size_t inner = strspn(text + 1, "0123456789abcdef:.");
-    if (inner == 0 || text[1 + inner] != ']')
+    size_t ipv6_len = strspn(text + 1, "0123456789abcdef:.");
+    if (ipv6_len == 0 || text[1 + ipv6_len] != ']')
         return 0;
-    return inner + 2;
+    return ipv6_len + 2;
 }
 
 /* Returns whether text is a colon and a port from 1 to 65535, without leading zeros. */
@@ -278,28 +278,28 @@ static bool is_port_suffix(const char *text)
 static bool is_origin(const char *text)
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
-    static const char in_scheme[] = "abcdefghijklmnopqrstuvwxyz0123456789+-.";
+    static const char scheme_characters[] = "abcdefghijklmnopqrstuvwxyz0123456789+-.";
 
     /* The scheme begins with a letter, and is followed by "://". */
-    size_t scheme_len = strspn(text, in_scheme);
+    size_t scheme_len = strspn(text, scheme_characters);
     if (strchr(letters, text[0]) == NULL || !starts_with(text + scheme_len, "://"))
         return false;
 
     const char *host = text + scheme_len + strlen("://");
-    size_t len = host_len_of(host);
-    if (len == 0)
+    size_t host_len = host_len_of(host);
+    if (host_len == 0)
         return false;
 
-    const char *port = host + len;
-    if (port[0] == '\0')
+    const char *port_suffix = host + host_len;
+    if (port_suffix[0] == '\0')
         return true;
 
     /* Browsers omit the default port, so a configured origin that has it would never match. */
-    if (starts_with(text, "https:") && strcmp(port, ":443") == 0)
+    if (starts_with(text, "https:") && strcmp(port_suffix, ":443") == 0)
         return false;
-    if (starts_with(text, "http:") && strcmp(port, ":80") == 0)
+    if (starts_with(text, "http:") && strcmp(port_suffix, ":80") == 0)
         return false;
-    return is_port_suffix(port);
+    return is_port_suffix(port_suffix);
 }
 
 /* Checks 'http.cors_origins', the web sites whose scripts may call the API: either "*" alone, or a list of origins. */
@@ -322,10 +322,10 @@ static enum err check_origins(const struct config_list *list, struct why *why)
 /* Checks that the prefix is valid at the start of a Prometheus metric name. */
 static enum err check_metrics_prefix(const char *prefix, struct why *why)
 {
-    const char *letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_:";
-    bool is_valid = prefix[0] != '\0' && strchr(letters, prefix[0]) != NULL;
+    const char *non_digits = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_:";
+    bool is_valid = prefix[0] != '\0' && strchr(non_digits, prefix[0]) != NULL;
     for (const char *at = prefix; is_valid && *at != '\0'; at++)
-        is_valid = strchr(letters, *at) != NULL || (*at >= '0' && *at <= '9');
+        is_valid = strchr(non_digits, *at) != NULL || (*at >= '0' && *at <= '9');
     if (is_valid)
         return OK;
 

@@ -203,7 +203,7 @@ void summary_append(const struct certificate *certificate, const struct selectio
     append_utc_time(certificate_deleted_ms(certificate), out);
     begin_line("Gone by:", out);
     append_utc_time(total.purged_ms, out);
-    buf_printf(out, ", from the files of %s", client_plural(total.nodes, "node").text);
+    buf_printf(out, ", from the files of %s", client_plural(total.purged_nodes_count, "node").text);
 
     append_remains(certificate, out);
 }

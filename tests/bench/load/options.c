@@ -250,7 +250,7 @@ static enum err check(const struct bench_options *options, const struct raw_flag
         return why_set(why, ERR_BAD_PARAMETER, "--patience needs --rate");
     if (options->rate != 0 && options->count == 0 && options->duration_ms == 0)
         return why_set(why, ERR_BAD_PARAMETER, "--rate needs a --duration or a --count");
-    if (options->token != NULL && !client_is_plain(options->token))
+    if (options->token != NULL && !client_is_header_safe(options->token))
         return why_set(why, ERR_BAD_PARAMETER, "a token must be printable ASCII without spaces");
     if (options->workload == BENCH_RAW && options->size > 1048576)
         return why_set(why, ERR_BAD_PARAMETER, "--size is at most 1048576");

@@ -95,7 +95,7 @@ START_TEST(a_written_certificate_of_a_job_can_be_read)
     ck_assert_uint_eq(total.began_ms, 1750000000098);
     ck_assert_uint_eq(total.ended_ms, 1750000003002);
     ck_assert_uint_eq(total.purged_ms, 1750000060002);
-    ck_assert_uint_eq(total.nodes, 3);
+    ck_assert_uint_eq(total.purged_nodes_count, 3);
     arena_done(&arena);
     buf_done(&document);
     sample_done(&sample);
