@@ -37,11 +37,13 @@ enum err selection_check(const struct selection *selection, struct why *why)
     if (selection->channel_id.len > 0 && selection->channel_prefix.len > 0)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_id' and 'channel_prefix' exclude each other");
 
+    /* An access token that is limited to the prefix "shop-" may select the id "shop-1" or the prefix "shop-eu", but not
+     * the prefix "sh". Without such a limit, token_prefix is empty, and everything passes. */
     struct bytes id_or_prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
     if (!bytes_has_prefix(id_or_prefix, selection->token_prefix))
         return why_set(why, ERR_BAD_PARAMETER, "the selection has channels outside the prefix of its token");
 
-    enum err err = fields_check(selection_fields(selection), why);
+    enum err err = fields_check(selection_fields(selection), why); /* the maximum length or value of each member */
     return err == OK ? check_users(selection->from_uid, why) : err;
 }
 

@@ -135,6 +135,9 @@ void utf8_append_escaped(struct buf *out, struct bytes text)
     for (size_t i = 0, len; i < text.len; i += len) {
         uint32_t unsafe_code; /* UTF8_SAFE, or the code point of an unsafe character */
         len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe_code);
+
+        /* Tabs and line ends are control characters, so utf8_next reports them as unsafe. They are kept anyway. A CR
+         * without an LF is escaped, because the text after it would overwrite the line. */
         bool is_line_end = unsafe_code == '\n' || (unsafe_code == '\r' && i + 1 < text.len && text.data[i + 1] == '\n');
         if (unsafe_code == UTF8_SAFE || unsafe_code == '\t' || is_line_end)
             buf_append(out, text.data + i, len);

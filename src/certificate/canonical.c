@@ -19,7 +19,8 @@ bool canonical_get_number(const struct jvalue *value, uint64_t *ret)
     if (value == NULL || value->kind != JVALUE_NUMBER)
         return false;
 
-    /* A number is the double that is nearest to its digits (section 3.2.2.3). */
+    /* The RFC reads every number as a double (section 3.2.2.3), so 1e2 is as valid as 100. The text is copied because
+     * strtod needs a NUL at its end. */
     char *digits = alloc_string_len((const char *)value->raw.data, value->raw.len);
     double number = strtod(digits, NULL);
     free(digits);
@@ -50,7 +51,8 @@ static enum err check_supported(const struct jvalue *value, struct why *why)
     if (value->kind == JVALUE_NUMBER && !canonical_get_number(value, /* ignored result */ &(uint64_t){0}))
         return why_set(why, ERR_BAD_FORMAT, "a number is not a whole number from 0 to 2^53 - 1");
 
-    /* The parser counts values that are nested deeper than DEPTH_MAX, but makes no nodes for them. */
+    /* At the depth limit, jvalue_parse does not fail, but drops the children of an array or object. Such a value has a
+     * count of children, but no first child. */
     bool is_container = value->kind == JVALUE_ARRAY || value->kind == JVALUE_OBJECT;
     if (is_container && value->count > 0 && value->first == NULL)
         return why_set(why, ERR_BAD_FORMAT, "it is nested too deeply");

@@ -75,7 +75,9 @@ struct certificate_slot {
     uint64_t last_index; /* upper bound of the log indexes of the deletes of selected messages; 0: no such delete */
     uint64_t end_index;  /* the log index at which the job ended */
     uint64_t began_ms, ended_ms;
-    struct bytes results_text; /* only from certificate_verify: the text of all but `slot` and `voters` */
+    /* All fields above except `slot` and `voters`, as the document has them. certificate_verify sets it, to check that
+     * the members agree. */
+    struct bytes results_text;
 };
 
 /* A member's claim that its replicas have recorded the purge of one delete or one job. */
@@ -126,7 +128,8 @@ bool certificate_is_signed(const struct certificate_part *part);
  * Errors: ERR_BAD_FORMAT  a text is not UTF-8; nothing is appended */
 MUST_USE enum err certificate_write(const struct certificate *certificate, const struct certificate_key *key,
                                     struct buf *out, struct why *why);
-/* The sums over all slots; for a delete, only purged_ms and purged_nodes_count. For a verified certificate, no slot is missing. */
+/* The sums over all slots; for a delete, only purged_ms and purged_nodes_count. For a verified certificate, no slot is
+ * missing. */
 struct certificate_total {
     uint64_t deletes, messages;
     uint64_t began_ms, ended_ms; /* the earliest start and the latest end of all slots */

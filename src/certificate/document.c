@@ -156,9 +156,10 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
     jwrite_member_bool(out, "block", job->has_blocked); /* whether the job has barred its user from sending */
 
-    /* The names of users and channels can be personal data, so a job drops them when it ends. `true` here means that
-     * the job had this condition, but the document does not show its value. A job drops its prefix only with
-     * forget_channels; "channel_prefix" above is then empty. */
+    /* When a job ends, it erases the names in its conditions, because they can be personal data. "withheld" says which
+     * conditions have lost their value: "from_uid": true means that the job has selected messages by sender. The
+     * channel prefix is erased only if the job has also removed the names of its channels (forget_channels).
+     * "channel_prefix" above is then empty. */
     jwrite_key(out, "withheld");
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "from_uid", job->selection.withheld & SELECTION_FROM_UID);
@@ -296,8 +297,8 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
         for (uint32_t k = 0; k < statement->slots_count; k++) {
             const struct certificate_slot *slot = &statement->slots[k];
 
-            /* The sums stop at UINT64_MAX instead of wrapping around, because the numbers can come from a forged
-             * document. */
+            /* The numbers can come from a forged document. So the slot number is checked, and the sums stop at
+             * UINT64_MAX instead of wrapping around. */
             if (slot->slot < SLOTS_MAX && !is_counted[slot->slot]) {
                 is_counted[slot->slot] = true;
                 total.deletes += MIN(slot->deletes, UINT64_MAX - total.deletes);
@@ -353,7 +354,8 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
     put_sentence(out, "The name of a user remains while any block of that user exists.");
 
     /* Deleting messages normally leaves the names of their channels in the files. A job with the option forget_channels
-     * also removes the names of the channels that it empties. Its sentence lists the channels that it misses. */
+     * also removes the names of the channels that it empties. It can miss a channel from which the user's messages were
+     * deleted earlier, for example if the history of deletes (the delete log) no longer has that delete. */
     if (job != NULL && job->selection.forget_channels)
         put_sentence(out, "The names of channels that still have messages remain, and of those in which the user wrote "
                           "only before an earlier job, or only messages whose deletes have left the delete log.");
@@ -412,8 +414,9 @@ static void put_shared_fields(struct buf *out, const struct certificate_statemen
 
 void document_append_member_text(const struct jvalue *document, const struct jvalue *member, struct buf *out)
 {
-    /* The issuer adds these fields after the members have signed. The member's signature covers all others, so it
-     * becomes invalid if the issuer adds any further field. */
+    /* The text is {"member":MEMBER,"shared":DOCUMENT}. DOCUMENT leaves out the fields in this list, which the issuer
+     * adds after the members have signed. Any other field that a dishonest issuer adds becomes part of the text, and so
+     * makes the members' signatures invalid. */
     static const char *const added_by_issuer[] = {"total",      "members",   "consumers", "issued_by",
                                                   "public_key", "signature", NULL};
     buf_append_string(out, "{\"member\":");

@@ -45,7 +45,8 @@ static struct bytes get_text(const struct jvalue *object, const char *name)
     return has_kind(value, JVALUE_STRING) ? value->string : BYTES_NONE;
 }
 
-/* Returns a count, or 0. It is a number, or a string of digits if it is too large for one (put_count in document.c). */
+/* Returns the integer in a field, or 0. The field is a JSON number, or a string of digits: values above 2^53 - 1 are
+ * written as strings, because JSON parsers may round them. */
 static uint64_t get_count(const struct jvalue *object, const char *name)
 {
     uint64_t count = 0;
@@ -175,7 +176,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     job->has_blocked = get_bool(object, "block"); /* whether the job has barred its user from sending */
     uint64_t slots = 0;
     (void)canonical_get_number(find_field(object, "slots"), &slots);
-    job->slots_count = (uint32_t)MIN(slots, UINT32_MAX);
+    job->slots_count = (uint32_t)MIN(slots, UINT32_MAX); /* the caller refuses 0 and more than SLOTS_MAX */
     return job;
 }
 
@@ -192,7 +193,8 @@ static void read_removed_nodes(const struct jvalue *list, struct arena *arena, s
     statement->removed = nodes;
 }
 
-/* Reads the sentences that say what can remain. Items that are not strings are skipped. */
+/* Reads into certificate->remains the sentences that say which data may still exist after the erasure, such as backups.
+ * Items of `list` that are not strings are skipped. */
 static void read_sentences(const struct jvalue *list, struct arena *arena, struct certificate *certificate)
 {
     if (!has_kind(list, JVALUE_ARRAY))
@@ -271,8 +273,8 @@ static bool read_slot(struct bytes text, uint32_t slots_count, struct certificat
     bool is_valid = number_parse(words_take(&text, ':'), slots_count - 1, &slot) &&
                     number_parse(words_take(&text, ':'), WORDS_NUMBER_MAX, &voters);
 
-    /* words_take has removed the first two fields from `text`. Keep the rest as results_text: the verifier compares that
-     * text between the members, which must all state the same about this slot. */
+    /* words_take has removed the first two fields from `text`. Keep the rest as results_text: the verifier compares
+     * that text between the members, which must all state the same about this slot. */
     *ret = (struct certificate_slot){
         .slot = (uint32_t)slot, .voters = (uint32_t)MIN(voters, UINT32_MAX), .results_text = text};
     ret->purged_from = read_node_set(words_take(&text, ':'));
@@ -309,8 +311,8 @@ static bool read_slots_of_job(const struct jvalue *member, struct arena *arena, 
 }
 
 /* Fills statement->slots for a certificate of a single delete, which concerns only one slot. `member` is the JSON
- * object with one member's own fields, and delete_object is the document's field "delete". Returns false if `member` lacks
- * the number of voters. */
+ * object with one member's own fields, and delete_object is the document's field "delete". Returns false if `member`
+ * lacks the number of voters. */
 static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue *delete_object, struct arena *arena,
                                 struct certificate_statement *statement)
 {
@@ -318,8 +320,8 @@ static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue
     if (!canonical_get_number(find_field(member, "voters"), &voters))
         return false;
 
-    /* The signatures are not verified yet, so a forged document can have any slot number. The verifier uses the number
-     * as an array index, and the modulo keeps that in range. */
+    /* The verifier uses the slot number as an array index, and a forged document can have any number. The modulo keeps
+     * the index in range. It does not change the number in a genuine document. */
     struct certificate_slot *slot = arena_alloc(arena, sizeof(*slot));
     *slot = (struct certificate_slot){.slot = statement->record->slot % SLOTS_MAX,
                                       .voters = (uint32_t)MIN(voters, UINT32_MAX),

@@ -165,8 +165,8 @@ static uint64_t earlier_parts_of_signer(const struct certificate *certificate, c
     return parts;
 }
 
-/* Returns the number of signers of the slot that has the fewest. If that slot has a majority, then all slots have
- * one. Slots that the certificate does not mention are ignored. */
+/* Counts the different signers of each slot that the certificate mentions, and returns the lowest count. If that count
+ * is a majority, then every slot has one. */
 static uint32_t count_fewest_signers(const struct certificate *certificate, const struct saved_keys *keys)
 {
     /* stated_by[slot] and same_signer_parts are sets of parts: bit i stands for certificate->parts[i]. */
@@ -195,8 +195,9 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
     return fewest;
 }
 
-/* Checks that the signers are a majority of keys->replicas, the highest number of replicas in any saved line. If a
- * lower number were enough, a forger with few keys could date a certificate back to when the cluster was smaller. */
+/* Checks that `signers`, the number of signers of a slot, is a majority of keys->replicas, the highest number of
+ * replicas in any saved line. An earlier, lower number is not accepted: a forger with one stolen key could claim that
+ * the certificate dates from when the cluster had one node. */
 static enum err check_majority(uint32_t signers, const struct saved_keys *keys, struct why *why)
 {
     if (signers > keys->replicas / 2)
@@ -204,7 +205,7 @@ static enum err check_majority(uint32_t signers, const struct saved_keys *keys, 
 
     /* Too few have signed. But the certificate may be genuine, and date from when the cluster was smaller: 2 signers
      * are too few for 5 replicas, but were enough for 3. To give the user this hint, find the largest saved number
-     * of replicas of which the signers are a majority. */
+     * of replicas of which the signers are a majority. It stays 0 if there is none. */
     uint64_t max_replicas = keys->replicas, sufficient_for_replicas = 0;
     for (uint32_t i = 0; i < keys->count; i++)
         if (signers > keys->items[i].replicas / 2)

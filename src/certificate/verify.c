@@ -61,7 +61,7 @@ struct slot_tally {
 };
 
 /* Adds one member's statement to `tallies`, which counts for each slot how many members have signed for it. All
- * members must state the same facts about a slot, such as the number of deleted messages. So each is compared with
+ * members must state the same results for a slot, such as the number of deleted messages. So each is compared with
  * the first member that has mentioned the slot. */
 static enum err tally_statement(const struct certificate_statement *statement, struct slot_tally tallies[SLOTS_MAX],
                                 struct why *why)
@@ -133,7 +133,7 @@ static enum err check_total(const struct jvalue *document, const struct certific
 {
     const struct jvalue *total = jvalue_find(document, "total");
     bool is_single_delete = certificate->parts[0].statement.job == NULL;
-    if (is_single_delete) /* its certificate must not have the field */
+    if (is_single_delete) /* there is nothing to sum up. The error text states the rule that the document breaks */
         return total == NULL ? OK : why_set(why, ERR_BAD_FORMAT, "the certificate of a delete has no 'total'");
 
     struct buf expected = BUF_INIT;
@@ -143,8 +143,7 @@ static enum err check_total(const struct jvalue *document, const struct certific
     return is_right ? OK : why_set(why, ERR_BAD_FORMAT, "'total' does not follow from what the members have signed");
 }
 
-/* Returns whether the first character after white space is '{'. Any other file, such as an empty one or the file of
- * keys, was given by mistake, and must not be reported as a forgery. */
+/* Returns whether the first character after white space is '{'. */
 static bool begins_with_brace(struct bytes text)
 {
     static const char blanks[] = {' ', '\t', '\r', '\n'};
@@ -159,7 +158,8 @@ enum err certificate_verify(struct bytes text, struct arena *arena, struct certi
     if (text.len > CERTIFICATE_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes", CERTIFICATE_MAX_BYTES);
 
-    /* A file that is no JSON object at all gets another error than a forgery does. */
+    /* A file that does not even look like a JSON object was probably given by mistake. It gets ERR_NOT_SUPPORTED,
+     * because ERR_BAD_FORMAT would report a forgery. A zero byte is valid UTF-8, but is a sign of UTF-16. */
     text = utf8_skip_bom(text);
     if (!utf8_is_valid(text) || words_have_nul(text))
         return why_set(why, ERR_NOT_SUPPORTED, "the file is not text in UTF-8");

@@ -31,7 +31,8 @@ static const char *flag_or_env(const char *flag, const char *variable)
 
 enum err client_access_init(struct client_access *access, const struct flag_list *servers, struct why *why)
 {
-    /* Without a flag, the servers come from the environment, or else the default is used. */
+    /* Without a flag, the servers come from LETHE_SERVER, or else the default is used. The variable can name several
+     * servers: flag_list_add splits its value at the commas. */
     struct flag_list fallback = {.count = 0};
     const char *env_servers = flag_or_env(/* flag */ NULL, "LETHE_SERVER");
     enum err err = OK;

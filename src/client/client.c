@@ -2,8 +2,8 @@
 /* The HTTP client of the command line tools (client.h). Each client has one libcurl handle, which keeps the
  * connections to all servers open.
  *
- * Terms: An attempt sends one request to one server; client_call makes attempts until a server answers. A refusal is
- * a reply with the status 503, which says that the server has not applied the request. reply->faults has one line of
+ * Terms: An attempt sends one request to one server; client_call makes attempts until a server answers. A reply with
+ * the status 503 says that the server has not applied the request. reply->faults has one line of
  * text for each attempt that failed. A reply is streamed if its body goes to request->on_data in pieces.
  *
  * libcurl repeats a request when a reused connection turns out to be dead. That is wrong for a write, which the
@@ -31,7 +31,7 @@ struct client {
     CURL *curl;                        /* owned */
     char *servers[CLIENT_SERVERS_MAX]; /* owned */
     size_t servers_count;
-    size_t preferred_server; /* index of the server that answered last */
+    size_t preferred_server; /* index of the server to try first; normally the one that answered last */
     uint32_t timeout_ms;
     char *token; /* owned; NULL: none */
     char error[CURL_ERROR_SIZE];
@@ -253,7 +253,7 @@ static struct curl_slist *build_headers(const struct client *client, const struc
         add_header(&headers, "Last-Event-ID", request->last_event_id);
     if (request->content_type != NULL)
         add_header(&headers, "Content-Type", request->content_type);
-    else if (request->method == CLIENT_POST)
+    else if (request->method == CLIENT_POST) /* libcurl would otherwise declare the empty body an HTML form */
         add_header(&headers, "Content-Type", "application/json");
     if (client->token != NULL) {
         struct buf value = BUF_INIT;
@@ -264,7 +264,8 @@ static struct curl_slist *build_headers(const struct client *client, const struc
     return headers;
 }
 
-/* Sends the request to one server, and fills in attempt->reply. */
+/* Sends the request to one server, waits for the reply, and stores it in attempt->reply. Returns CURLE_OK for a
+ * complete reply with any HTTP status. After a failure, client->error has the details, if there are any. */
 static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt)
 {
     CURL *curl = client->curl;
@@ -292,7 +293,8 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     if (code == CURLE_ABORTED_BY_CALLBACK) /* on_before_send has stopped libcurl from resending */
         (void)snprintf(client->error, sizeof(client->error), "the connection was closed without a reply");
 
-    /* Collect the results. on_body has already set the status of a streamed reply. */
+    /* Store the status, or 0 if no complete reply has arrived. A streamed reply is the exception: it keeps the 2xx
+     * status that on_body has stored, even if the stream has ended early. */
     struct curl_header *header = NULL;
     long status = 0;
     if (code == CURLE_OK) {
@@ -349,7 +351,7 @@ static void record_503(struct client_reply *reply, struct client_reply *first_50
     client_print_problem(reply->status, buf_bytes(&reply->body), &reply->faults);
     buf_append_string(&reply->faults, "\n");
 
-    if (first_503->server != NULL)
+    if (first_503->server != NULL) /* an earlier 503 is already saved */
         return;
     first_503->server = reply->server;
     buf_append_bytes(&first_503->body, buf_bytes(&reply->body));
@@ -378,8 +380,8 @@ static enum err try_servers(struct client *client, const struct client_request *
         struct why attempt_error = {0};
         CURLcode code = try_server_retrying_502(client, client->servers[index], &attempt);
 
-        /* The normal case: a complete reply other than 503. A stream that the caller's on_data has stopped on
-         * purpose (is_stopped_by_caller) is an answer too, although libcurl reports an error for it. */
+        /* The normal case: a complete reply other than 503. A stream that the caller has stopped on purpose is an
+         * answer too, although libcurl reports an error for it. */
         bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_stopped_by_caller;
         if (is_answered || attempt.has_streamed)
             client->preferred_server = index; /* the next request begins at this server */
@@ -401,8 +403,8 @@ static enum err try_servers(struct client *client, const struct client_request *
             continue;
         }
 
-        /* This server has not replied. Only one error can be returned, and normally it is the first. But ERR_IO
-         * promises that the request was never sent, so it must give way to the error of an attempt that has sent it. */
+        /* This server has not replied. Keep the error of the first such server, with one exception: if that error is
+         * ERR_IO ("never sent") and this attempt has sent the request, ERR_IO is no longer true. */
         record_fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &attempt_error);
         bool is_first_error = error_to_return.text[0] == '\0';
         if (is_first_error || (error_to_return.err == ERR_IO && attempt.is_sent))
@@ -412,6 +414,8 @@ static enum err try_servers(struct client *client, const struct client_request *
         if (attempt.is_sent && !request->may_repeat)
             break;
     }
+
+    /* If all servers have replied 503, this is ERR_IO without a text, and client_call returns *first_503 instead. */
     return why_set(why, error_to_return.err, "%s", error_to_return.text);
 }
 
@@ -423,10 +427,10 @@ enum err client_call(struct client *client, const struct client_request *request
     buf_clear(&reply->faults);
     enum err err = try_servers(client, request, reply, &first_503, &call_why);
 
-    /* If one server has replied 503 and the others have failed, return the saved 503, because its body gives a
-     * reason. But a 503 promises that nothing was changed. So it may replace only the errors that promise the same:
-     * ERR_IO (not sent) and ERR_TIMEOUT (a GET without a reply). A broken stream gives ERR_TIMEOUT too, but then
-     * try_servers has dropped the 503. */
+    /* If no server has given a better reply than 503, try_servers has failed, and has saved the first 503. Prefer that
+     * reply to the error, because its body gives a reason. But a 503 tells the caller that nothing was changed, so it
+     * may replace only ERR_IO (no server has accepted the request) and ERR_TIMEOUT (a GET got no reply). After a broken
+     * stream, which also gives ERR_TIMEOUT, first_503 is always empty. */
     bool has_saved_503 = first_503.server != NULL;
     bool returns_503 = has_saved_503 && (err == ERR_IO || err == ERR_TIMEOUT);
     if (returns_503) {

@@ -59,8 +59,8 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
     if (at[host_port_len] == '/' && at[host_port_len + 1] != '\0')
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' must not have a path", text);
 
-    /* `at` now points to "host:port" or "[host]:port". host_end is the offset at which ":port" begins, if it is
-     * there. */
+    /* `at` now points to "host" or "[host]", which ":port" may follow. host_end is the offset just after the host and
+     * its brackets. If "]" is missing, the host already reaches the end, so host_end lies beyond the end. */
     bool is_v6 = at[0] == '[';
     const char *host = is_v6 ? at + 1 : at;
     size_t host_len = strcspn(host, is_v6 ? "]/" : ":/");

@@ -41,7 +41,8 @@ enum err config_load(int argc, char *const *argv, char *const *environment, stru
 {
     config_table_set_defaults(ret_config);
 
-    /* The flags are parsed first, because they name the file. --help and --version need nothing else. */
+    /* The flags are parsed twice. This first pass finds the path of the file (--config). It also finds --help and
+     * --version, which need no configuration. */
     const char *file = NULL;
     enum err err = config_flags_load(ret_config, argc, argv, ret_action, &file, why);
     if (err != OK || *ret_action == CONFIG_HELP || *ret_action == CONFIG_VERSION)

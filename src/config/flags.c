@@ -63,7 +63,8 @@ static struct flag build_option_flag(struct option_flag *target, struct arena *t
     for (char *at = name; (at = strpbrk(at, "._")) != NULL;)
         *at = '-';
 
-    /* The current value is the default, because --help uses a configuration in which nothing else has been set. */
+    /* The help text presents the current value as the default. That is right when the text is printed:
+     * config_print_help passes a configuration that has only defaults. Other callers do not use the text. */
     struct buf help = BUF_INIT;
     buf_printf(&help, "%s (default: ", row->help);
     config_value_text(target->config, target->option, &help);
@@ -97,7 +98,8 @@ static void command_line_init(struct command_line *line, struct config *config)
     /* clang-format on */
     arena_init(&line->texts);
 
-    /* Add a flag for each option. */
+    /* The flags of the options follow "help", whose explicit index above makes it the last general flag. This loop also
+     * fills in the element of line->options to which "data-dir" points. */
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         line->options[i] = (struct option_flag){config, (enum config_option)i};
         line->flags[GENERAL_FLAGS + i] = build_option_flag(&line->options[i], &line->texts);
@@ -117,8 +119,8 @@ enum err config_flags_load(struct config *config, int argc, char *const *argv, e
     if (err != OK)
         return why_set(why, ERR_BAD_CONFIG, "%s", parse_why.text);
 
-    /* Flags such as --help and --version have set their element of line.is_action_requested. If several are set, the highest
-     * wins. So search down from the highest, CONFIG_VERSION, to CONFIG_RUN, which needs no flag. */
+    /* If several actions are requested, as by "--check-config --help", the one that comes last in enum config_action
+     * wins. So search backwards from the last, CONFIG_VERSION, to CONFIG_RUN, which needs no flag. */
     *ret_action = CONFIG_VERSION;
     while (*ret_action != CONFIG_RUN && !line.is_action_requested[*ret_action])
         (*ret_action)--;

@@ -23,16 +23,16 @@ static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
     return MAX(least, MIN(value, most));
 }
 
-/* Adapts to the machine those limits of the HTTP server that the operator has not set. Such an option still holds its
- * default, which serves as one bound of its new value. affordable_threads is the number that the machine can afford. */
+/* Adapts the limits of the HTTP server to the size of the machine, except those that the operator has set. On entry,
+ * the others have their fixed defaults from options.h. */
 static void fit_http_defaults(struct config *config, uint64_t affordable_threads, uint64_t machine_bytes)
 {
-    /* A large machine gets more threads than the default. */
+    /* The number of threads can only rise above its default. */
     if (config->sources[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
         config->threads = clamp(affordable_threads, /* least */ config->threads, HTTP_THREADS_MOST);
 
-    /* A small machine gets lower limits than the defaults. The bodies of requests and replies may take an eighth of its
-     * memory, and the connections another eighth. */
+    /* The other two limits can only fall below their defaults. The bodies of requests and replies may take an eighth of
+     * the memory, and the connections another eighth. */
     uint64_t eighth_bytes = machine_bytes / 8;
     if (config->sources[CONFIG_OPTION_max_inflight_bytes] == CONFIG_DEFAULT)
         config->max_inflight_bytes = clamp(eighth_bytes, 8 * CONFIG_MIB, /* most */ config->max_inflight_bytes);

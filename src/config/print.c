@@ -57,7 +57,8 @@ static void print_new_headings(const char *previous_key, const char *key, bool a
 {
     size_t depth = 0;
 
-    /* Each dot in the key ends the name of a section: "http.tls.key" is in "http" and in "http.tls". */
+    /* Visit each word that is followed by a dot. For "http.tls.key", the heading is first "http" and then "tls", and
+     * key_prefix_len covers first "http" and then "http.tls". */
     for (const char *heading = key, *dot; (dot = strchr(heading, '.')) != NULL; heading = dot + 1, depth++) {
         size_t key_prefix_len = (size_t)(dot - key);
         bool has_heading_already =
@@ -126,8 +127,8 @@ static void print_allowed_values(const struct config_row *row, struct buf *out)
         config_table_print_range(row, out);
     }
 
-    /* row->unit ends the sentence: "threads" in the example above, or "text|json" after "Must be one of". It may be
-     * empty. */
+    /* row->unit ends the sentence. For a number, it says what is counted, such as "threads". For a choice, it lists the
+     * allowed words instead, as in "Must be one of text|json". It may be empty. */
     buf_printf(out, "%s%s.", row->unit[0] != '\0' ? " " : "", row->unit);
     buf_append_string(out, change_texts[row->change]);
 }

@@ -49,8 +49,8 @@ static bool is_loopback(const char *address)
     struct bytes host;
     if (parse_address(address, &host, NULL) != OK)
         return false;
-    /* The host is numeric if digits and dots reach up to the port's colon. A name such as 127.example.com is not a
-     * loopback address. */
+    /* A name such as 127.example.com is not a loopback address, so the host must have only digits and dots. `host`
+     * points into `address`, so for such a host strspn stops at the colon before the port. */
     bool is_number = host.data[strspn((const char *)host.data, "0123456789.")] == ':';
     if (is_number && host.len > strlen("127.") && memcmp(host.data, "127.", strlen("127.")) == 0)
         return true;
@@ -120,13 +120,15 @@ static void derive_addresses(struct config *config, const char *member_address)
     struct bytes all_interfaces = bytes_of_string("[::]"); /* includes IPv4 */
     bool is_ip_address = member_address[0] == '[' || strspn(member_address, "0123456789.") == host.len;
 
-    /* Listen on the member's address if it is an IP address or localhost. With any other name, listen on all
-     * interfaces: Debian's /etc/hosts maps the machine's own name to loopback, which other nodes cannot reach. */
+    /* If the host is an IP address or localhost, listen on exactly that. Any other name may resolve to an address that
+     * other nodes cannot reach: Debian's /etc/hosts maps the machine's own name to loopback. So listen on all
+     * interfaces then. In both cases, the port is that of member_address. */
     if (config->cluster_listen[0] == '\0')
         set_host_and_port(&config->cluster_listen, is_ip_address || is_loopback(member_address) ? host : all_interfaces,
                           member_address);
 
-    /* No one can connect to "all interfaces", so advertise the host of the member's address instead. */
+    /* config->listen is the HTTP address. A wildcard such as 0.0.0.0:5001 does not tell clients where to connect, so
+     * advertise the member's host with the HTTP port. */
     bool listens_on_all = starts_with(config->listen, "0.0.0.0:") || starts_with(config->listen, "[::]:");
     if (config->http_advertise[0] == '\0' && listens_on_all)
         set_host_and_port(&config->http_advertise, host, config->listen);
@@ -183,7 +185,7 @@ static enum err parse_members(struct config *config, struct why *why)
         enum err err = parse_member(config->cluster_members.items[i], member, why);
         if (err != OK)
             return err;
-        config->members_count++;
+        config->members_count++; /* now, so that config_done frees the address even after an error below */
 
         for (size_t j = 0; j < i; j++) {
             if (strcmp(config->members[j].name, member->name) == 0)
@@ -197,8 +199,8 @@ static enum err parse_members(struct config *config, struct why *why)
     return adopt_own_member(config, why);
 }
 
-/* Refuses a non-loopback address without authentication. option_to_advise names the option that enables authentication,
- * for the error message. */
+/* Refuses a listening address that other machines can reach without authentication, unless 'auth.allow_insecure' is
+ * set. `address` is the value of `option`. The error tells the operator to set option_to_advise. */
 static enum err check_authenticated(const struct config *config, enum config_option option, const char *address,
                                     bool has_credentials, const char *option_to_advise, struct why *why)
 {
@@ -391,7 +393,7 @@ enum err config_rules_check(struct config *config, struct why *why)
     if (err == OK && config->admin_listen[0] != '\0')
         err = check_authenticated(config, CONFIG_OPTION_admin_listen, config->admin_listen, has_tokens,
                                   "'auth.tokens_file'", why);
-    if (err == OK && config->members_count > 0)
+    if (err == OK && config->members_count > 0) /* without members, this node runs alone */
         err = check_authenticated(config, CONFIG_OPTION_cluster_listen, config->cluster_listen, has_cluster_tls,
                                   "'cluster.tls'", why);
 
