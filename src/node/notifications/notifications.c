@@ -154,7 +154,7 @@ bool node_has_changed(struct node *node, uint32_t slot, uint64_t channel, uint64
 
     /* The replica here cannot be read, so the changes that another node has reported count too. */
     const struct node_notification remote = {
-        .slot = slot, .after = index, .through = subscriptions_heard(node, slot), .is_remote = true};
+        .slot = slot, .after = index, .through = subscriptions_heard_index(node, slot), .is_remote = true};
     return may_have_changed(node, remote, channel);
 }
 

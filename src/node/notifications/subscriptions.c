@@ -56,16 +56,16 @@ struct subscriber {
     uint64_t until_ms; /* the subscription ends at this time, unless it is renewed */
     struct subscribed_slot {
         slot_id slot;
-        raft_index index; /* the subscriber knows the changes up to this log index */
-        bool is_handled;  /* notify_subscriber has handled the slot since the subscription arrived */
-    } *slots;             /* owned */
+        raft_index notified_index; /* the subscriber knows the changes up to this log index */
+        bool is_answer_attempted;  /* notify_subscriber has handled the slot since the subscription arrived */
+    } *slots;                      /* owned */
     uint32_t slots_count;
 };
 
 struct subscriptions {
     struct mutex lock;
-    struct subscription *slots; /* owned; by slot */
-    atomic_bool is_due;         /* subscribe in the next turn */
+    struct subscription *slots;       /* owned; by slot */
+    atomic_bool is_renewal_requested; /* subscribe in the next turn */
     uint64_t renewed_ms;
     struct subscriber subscribers[NODE_MEMBERS_MAX];
     uint32_t subscribers_count;
@@ -93,7 +93,7 @@ void subscriptions_free(struct node *node)
 
 /* Sends a NOTIFICATION frame, which carries either a subscription or notifications, unless it has no slots. Empties
  * *notification. If the frame is lost, the next subscription asks again. */
-static void send_notification(struct node *node, node_id to, struct wire_notification *notification)
+static void send_and_clear(struct node *node, node_id to, struct wire_notification *notification)
 {
     struct buf body = BUF_INIT;
     if (notification->slots_count == 0)
@@ -129,7 +129,7 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
      * the reader depends on other nodes because the replica here cannot be read. */
     bool had_expired = old_until_ms <= node_now_us(node) / 1000;
     if (had_expired && !replica_may(node_group(node, slot), REPLICA_READ)) {
-        atomic_store(&node->subscriptions->is_due, true);
+        atomic_store(&node->subscriptions->is_renewal_requested, true);
         node->world.wake(node->world.arg);
     }
 }
@@ -156,7 +156,7 @@ static node_id next_fallback(const struct group *group, const struct subscriptio
  * Returns whether a source or a fallback has changed. */
 static bool update_subscriptions(struct node *node)
 {
-    bool has_changed = false;
+    bool have_targets_changed = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
         struct subscription *subscription = &node->subscriptions->slots[i];
@@ -166,7 +166,7 @@ static bool update_subscriptions(struct node *node)
 
         /* The source is the node to which requests for the slot are sent. 0 means none. */
         node_id source = subscription->is_active ? group_node_to_ask(group) : 0;
-        has_changed |= source != subscription->source;
+        have_targets_changed |= source != subscription->source;
         subscription->source = source;
 
         /* An inactive or new subscription has not waited for an answer yet. If any other has waited too long,
@@ -177,7 +177,7 @@ static bool update_subscriptions(struct node *node)
         } else if (node->now_ms - subscription->silent_since_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
             subscription->fallback = next_fallback(group, subscription);
             subscription->silent_since_ms = node->now_ms;
-            has_changed = true;
+            have_targets_changed = true;
         }
 
         /* The subscription asks for the changes after heard_index. If this node has a readable replica, which has
@@ -189,7 +189,7 @@ static bool update_subscriptions(struct node *node)
             mutex_unlock(&node->subscriptions->lock);
         }
     }
-    return has_changed;
+    return have_targets_changed;
 }
 
 /* Sends each peer one subscription, for all slots of which that peer is the source or the fallback. A subscription has
@@ -208,7 +208,7 @@ static void send_subscriptions(struct node *node)
                 slots[notification.slots_count++] = (struct wire_slot_notification){
                     .slot = i, .after = subscription->heard_index, .through = subscription->heard_index};
         }
-        send_notification(node, node->peers[p].member.id, &notification);
+        send_and_clear(node, node->peers[p].member.id, &notification);
     }
 }
 
@@ -228,7 +228,7 @@ static void add_change(struct subscription *subscription, struct wire_change cha
 
 /* Handles another node's notification for one slot: records which channels it reports as changed, and has their
  * readers woken. */
-static void take_notification(struct node *node, node_id from, const struct wire_slot_notification *notification)
+static void receive_notification(struct node *node, node_id from, const struct wire_slot_notification *notification)
 {
     struct subscription *subscription = &node->subscriptions->slots[notification->slot];
     raft_index heard_before = subscription->heard_index;
@@ -242,7 +242,7 @@ static void take_notification(struct node *node, node_id from, const struct wire
     if (!subscription->is_active || notification->through <= heard_before)
         return;
     if (notification->after > heard_before) { /* a frame was lost: subscribe again */
-        atomic_store(&node->subscriptions->is_due, true);
+        atomic_store(&node->subscriptions->is_renewal_requested, true);
         return;
     }
 
@@ -263,7 +263,7 @@ static void take_notification(struct node *node, node_id from, const struct wire
     notifications_add(node, changed);
 }
 
-raft_index subscriptions_heard(struct node *node, slot_id slot)
+raft_index subscriptions_heard_index(struct node *node, slot_id slot)
 {
     mutex_lock(&node->subscriptions->lock);
     raft_index ret = node->subscriptions->slots[slot].heard_index;
@@ -299,7 +299,7 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
 
 /* Records the subscription of the node `from`, replacing its previous one. A subscription arrives in the format of a
  * notification: for each slot, `through` is the last log index that the subscriber has heard of. */
-static void take_subscription(struct node *node, node_id from, const struct wire_notification *notification)
+static void receive_subscription(struct node *node, node_id from, const struct wire_notification *notification)
 {
     struct subscriptions *all = node->subscriptions;
     uint32_t at = 0;
@@ -316,8 +316,9 @@ static void take_subscription(struct node *node, node_id from, const struct wire
 
     struct subscribed_slot *slots = alloc_array(notification->slots_count, sizeof(*slots));
     for (uint32_t i = 0; i < notification->slots_count; i++)
-        slots[i] = (struct subscribed_slot){
-            .slot = notification->slots[i].slot, .index = notification->slots[i].through, .is_handled = false};
+        slots[i] = (struct subscribed_slot){.slot = notification->slots[i].slot,
+                                            .notified_index = notification->slots[i].through,
+                                            .is_answer_attempted = false};
     all->subscribers[at] = (struct subscriber){.id = from,
                                                .until_ms = node->now_ms + NODE_SUBSCRIPTION_MS,
                                                .slots = slots,
@@ -366,23 +367,25 @@ static void notify_subscriber(struct node *node, struct subscriber *subscriber)
     for (uint32_t i = 0; i < subscriber->slots_count; i++) {
         struct subscribed_slot *subscribed = &subscriber->slots[i];
         struct group *group = node_group(node, subscribed->slot);
-        if (group->applied > subscribed->index && replica_may(group, REPLICA_READ)) {
-            slots[notification.slots_count++] = notification_after(group, subscribed->index);
-            subscribed->index = group->applied;
-        } else if (!subscribed->is_handled && follows(group)) {
+        if (group->applied > subscribed->notified_index && replica_may(group, REPLICA_READ)) {
+            slots[notification.slots_count++] = notification_after(group, subscribed->notified_index);
+            subscribed->notified_index = group->applied;
+        } else if (!subscribed->is_answer_attempted && follows(group)) {
             /* Nothing has changed, but the latest subscription has had no answer yet. Send an empty range with an
              * empty list of changes, or the subscriber would turn to another replica. */
-            slots[notification.slots_count++] = (struct wire_slot_notification){
-                .slot = subscribed->slot, .after = subscribed->index, .through = subscribed->index, .is_listed = true};
+            slots[notification.slots_count++] = (struct wire_slot_notification){.slot = subscribed->slot,
+                                                                                .after = subscribed->notified_index,
+                                                                                .through = subscribed->notified_index,
+                                                                                .is_listed = true};
         }
-        subscribed->is_handled = true;
+        subscribed->is_answer_attempted = true;
 
-        /* send_notification empties `notification` for the next frame. It sends nothing if there are no slots. */
+        /* send_and_clear empties `notification` for the next frame. It sends nothing if there are no slots. */
         if (notification.slots_count == FRAME_SLOTS)
-            send_notification(node, subscriber->id, &notification);
+            send_and_clear(node, subscriber->id, &notification);
     }
 
-    send_notification(node, subscriber->id, &notification);
+    send_and_clear(node, subscriber->id, &notification);
 }
 
 /* ---- both directions ------------------------------------------------------------------------- */
@@ -398,10 +401,10 @@ enum err subscriptions_receive(struct node *node, node_id from, struct bytes bod
             return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", notification.slots[i].slot);
 
     if (notification.is_subscription)
-        take_subscription(node, from, &notification);
+        receive_subscription(node, from, &notification);
     else
         for (uint32_t i = 0; i < notification.slots_count; i++)
-            take_notification(node, from, &notification.slots[i]);
+            receive_notification(node, from, &notification.slots[i]);
     return OK;
 }
 
@@ -409,13 +412,13 @@ void subscriptions_turn(struct node *node, bool has_ticked)
 {
     struct subscriptions *all = node->subscriptions;
 
-    /* Send the subscriptions at regular intervals, and at once if a new reader or a lost frame has set all->is_due.
+    /* Send the subscriptions at regular intervals, and at once if a new reader or a lost frame has set all->is_renewal_requested.
      * In between, check at each tick of the node's timer (has_ticked) whether they must go to other nodes now. */
-    bool was_requested = atomic_exchange(&all->is_due, false);
+    bool was_requested = atomic_exchange(&all->is_renewal_requested, false);
     bool is_due = was_requested || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
     if (is_due || has_ticked) {
-        bool has_changed = update_subscriptions(node);
-        if (is_due || has_changed)
+        bool have_targets_changed = update_subscriptions(node);
+        if (is_due || have_targets_changed)
             send_subscriptions(node);
     }
 

@@ -44,15 +44,15 @@ static void take_loop_if_hanging(struct real_disk *disk)
 
     mutex_unlock(&disk->lock);
 
-    /* The disk is slow, so keep jobs off the loop for a while. Then run the loop until its own thread sets is_back. */
-    disk->thread_until_ms = clock_mono_ms() + STALLED_FOR_MS;
+    /* The disk is slow, so keep jobs off the loop for a while. Then run the loop until its own thread sets is_loop_wanted_back. */
+    disk->avoid_loop_until_ms = clock_mono_ms() + STALLED_FOR_MS;
     node_claim_loop(real->node);
-    net_loop_stand_in(real->loop, &disk->is_back);
+    net_loop_stand_in(real->loop, &disk->is_loop_wanted_back);
 
     /* take_loop_back waits for this signal. It shares the condition variable with the submission of jobs. */
     mutex_lock(&disk->lock);
-    disk->is_returned = true;
-    cond_signal(&disk->has_job);
+    disk->has_left_loop = true;
+    cond_signal(&disk->changed);
 }
 
 /* Waits for the next job, and meanwhile checks whether the loop hangs. Returns NULL when the thread must end. */
@@ -60,7 +60,7 @@ static struct node_disk_job *wait_for_job(struct real_disk *disk)
 {
     mutex_lock(&disk->lock);
     while (disk->job == NULL && !disk->is_stopped) {
-        cond_wait_for(&disk->has_job, &disk->lock, CHECK_MS);
+        cond_wait_for(&disk->changed, &disk->lock, CHECK_MS);
         take_loop_if_hanging(disk);
     }
 
@@ -70,16 +70,16 @@ static struct node_disk_job *wait_for_job(struct real_disk *disk)
     return job;
 }
 
-/* Reports the part that has just finished, then runs and reports the remaining parts of the job. has_more: the
+/* Reports the part that has just finished, then runs and reports the remaining parts of the job. has_more_parts: the
  * result of node_disk_run for the finished part. */
-static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool has_more)
+static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool has_more_parts)
 {
     for (;;) {
         atomic_fetch_add(&disk->parts_done, 1);
         disk->on_part(disk->arg);
-        if (!has_more)
+        if (!has_more_parts)
             return;
-        has_more = node_disk_run(job);
+        has_more_parts = node_disk_run(job);
     }
 }
 
@@ -98,18 +98,18 @@ static void take_loop_back(struct real_disk *disk)
     struct real *real = disk->arg;
 
     /* Ask the disk thread to leave the loop. */
-    atomic_store(&disk->is_back, true);
+    atomic_store(&disk->is_loop_wanted_back, true);
     net_loop_wake(real->loop);
 
     mutex_lock(&disk->lock);
 
-    /* When it has left, the disk thread sets is_returned and signals has_job. */
-    while (!disk->is_returned)
-        cond_wait_for(&disk->has_job, &disk->lock, CHECK_MS);
-    disk->is_returned = false;
+    /* When it has left, the disk thread sets has_left_loop and signals has_job. */
+    while (!disk->has_left_loop)
+        cond_wait_for(&disk->changed, &disk->lock, CHECK_MS);
+    disk->has_left_loop = false;
     mutex_unlock(&disk->lock);
 
-    atomic_store(&disk->is_back, false);
+    atomic_store(&disk->is_loop_wanted_back, false);
     net_loop_resume(real->loop);
     node_claim_loop(real->node);
 }
@@ -126,7 +126,7 @@ static bool prefers_loop(const char *disk_jobs)
 enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*on_part)(void *arg), void *arg)
 {
     mutex_init(&disk->lock);
-    cond_init(&disk->has_job);
+    cond_init(&disk->changed);
     disk->on_part = on_part;
     disk->arg = arg;
     disk->prefers_loop = prefers_loop(disk_jobs);
@@ -137,7 +137,7 @@ enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*o
  * ran was slow recently. */
 static bool should_run_on_loop(const struct real_disk *disk, const struct node_disk_job *job)
 {
-    return disk->prefers_loop && node_disk_is_short(job) && clock_mono_ms() >= disk->thread_until_ms;
+    return disk->prefers_loop && node_disk_is_short(job) && clock_mono_ms() >= disk->avoid_loop_until_ms;
 }
 
 void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
@@ -151,14 +151,14 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
     assert(disk->job == NULL);
     disk->job = job;
     mutex_unlock(&disk->lock);
-    cond_signal(&disk->has_job);
+    cond_signal(&disk->changed);
 }
 
 /* One slightly slow part should not move the jobs to the disk thread, but many should, and so should a very slow one.
  * So for each kind of part, excess_us sums up the time above SHORT_US (3 ms): a part of 10 ms adds 7 ms, and a part of
  * 1 ms takes 2 ms off. The jobs move when the sum exceeds EXCESS_MAX_US. They stay away longer if the part has
  * stalled. */
-void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms)
+void real_disk_record_duration(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms)
 {
     uint64_t *excess_us = &disk->excess_us[part];
     uint64_t sum_us = *excess_us + took_us;
@@ -168,8 +168,8 @@ void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t t
 
     *excess_us = 0;
     uint64_t until_ms = now_ms + (took_us > STALLED_US ? STALLED_FOR_MS : SLOW_FOR_MS);
-    if (until_ms > disk->thread_until_ms)
-        disk->thread_until_ms = until_ms;
+    if (until_ms > disk->avoid_loop_until_ms)
+        disk->avoid_loop_until_ms = until_ms;
 }
 
 bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
@@ -180,8 +180,8 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
         return false;
     disk->loop_job = NULL;
 
-    bool has_more = true;
-    while (has_more) {
+    bool has_more_parts = true;
+    while (has_more_parts) {
         enum node_disk_part part = node_disk_next(job);
 
         /* Every part except APPLY may block in a sync. Clients whose answers are ready should not wait for that, so
@@ -194,20 +194,20 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
          * again only if the time is still set afterwards. */
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->loop_part_since_ms, began_us / 1000);
-        has_more = node_disk_run(job);
+        has_more_parts = node_disk_run(job);
         bool is_taken_over = atomic_exchange(&disk->loop_part_since_ms, 0) == 0;
         if (is_taken_over) {
             /* The threads have swapped roles. Run the remaining parts as the disk thread would, and then swap back. */
-            finish_job(disk, job, has_more);
+            finish_job(disk, job, has_more_parts);
             take_loop_back(disk);
             return true;
         }
 
         uint64_t now_us = clock_mono_us();
-        real_disk_took(disk, part, now_us - began_us, now_us / 1000);
+        real_disk_record_duration(disk, part, now_us - began_us, now_us / 1000);
         if (node_disk_done(node, job))
-            real->job = NULL; /* that was the last part, so no job is in progress */
-        if (has_more)
+            real->disk_job = NULL; /* that was the last part, so no job is in progress */
+        if (has_more_parts)
             links_flush(real); /* send replies to other nodes now, because the next part may sync */
     }
     return true;
@@ -226,9 +226,9 @@ void real_disk_stop(struct real_disk *disk)
     mutex_lock(&disk->lock);
     disk->is_stopped = true;
     mutex_unlock(&disk->lock);
-    cond_signal(&disk->has_job);
+    cond_signal(&disk->changed);
 
     thread_join(&disk->thread);
     mutex_done(&disk->lock);
-    cond_done(&disk->has_job);
+    cond_done(&disk->changed);
 }

@@ -66,7 +66,7 @@ static void world_disk_submit(void *arg, struct node_disk_job *job)
     struct real *real = arg;
 
     /* Remember the job, so that real_turn can report its finished parts to the node. */
-    real->job = job;
+    real->disk_job = job;
     real_disk_submit(&real->disk, job);
 }
 
@@ -205,7 +205,7 @@ static bool real_advance_stop(struct real *real)
     bool has_background_job = false;
     for (unsigned i = 0; i < real->lanes_count; i++)
         has_background_job |= real->background_jobs[i] != NULL;
-    if (real->calls_ended_ms == 0 || real->job != NULL || has_background_job)
+    if (real->calls_ended_ms == 0 || real->disk_job != NULL || has_background_job)
         return false;
     if (!node_is_failed(real->node) && !node_is_idle(real->node))
         return false;
@@ -218,11 +218,11 @@ static bool real_advance_stop(struct real *real)
 static void report_finished_jobs(struct real *real)
 {
     /* A disk job consists of parts, which are reported one by one. */
-    struct node_disk_job *job = real->job;
+    struct node_disk_job *job = real->disk_job;
     for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--) {
         bool was_last_part = node_disk_done(real->node, job);
         if (was_last_part)
-            real->job = NULL;
+            real->disk_job = NULL;
     }
 
     for (unsigned i = 0; i < real->lanes_count; i++) {
@@ -470,7 +470,7 @@ static void real_free(struct real *real)
 
     /* After a clean shutdown, flush the store, so that the next start is quick. has_stopped is false after a failed
      * start. */
-    if (real->has_stopped && !atomic_load(&real->is_failed))
+    if (real->is_clean_stop && !atomic_load(&real->is_failed))
         real_save_store(real);
 
     net_stop(real->net);
@@ -572,6 +572,6 @@ void node_stop(struct node *node, uint32_t timeout_ms)
     node_drain(node);
     net_loop_join(real->loop);
 
-    real->has_stopped = true;
+    real->is_clean_stop = true;
     real_free(real);
 }

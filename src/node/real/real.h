@@ -41,17 +41,18 @@ void links_get_stats(void *arg, struct node_link_stats *ret); /* Thread: any */
 struct real_disk {
     struct thread thread;
     /* Thread: loop */
-    struct node_disk_job *loop_job;      /* the job that the loop will run itself after this turn; NULL: none */
-    uint64_t excess_us[NODE_DISK_PARTS]; /* by how much recent parts on the loop were too slow (real_disk_took) */
-    uint64_t thread_until_ms;            /* until then, the disk thread runs all jobs */
-    bool prefers_loop;                   /* by the option storage.disk_jobs */
+    struct node_disk_job *loop_job; /* the job that the loop will run itself after this turn; NULL: none */
+    uint64_t
+        excess_us[NODE_DISK_PARTS]; /* by how much recent parts on the loop were too slow (real_disk_record_duration) */
+    uint64_t avoid_loop_until_ms;   /* until then, the disk thread runs all jobs */
+    bool prefers_loop;              /* by the option storage.disk_jobs */
     /* When the loop's thread began to run the current part of a job; 0: it runs none. Whichever thread resets this
      * to 0 continues the event loop */
     atomic_uint_fast64_t loop_part_since_ms;
-    atomic_bool is_back; /* the loop's thread has finished the job in which it hung */
-    bool is_returned;    /* under lock: the disk thread has stopped running the loop */
+    atomic_bool is_loop_wanted_back; /* the loop's thread has finished the job in which it hung */
+    bool has_left_loop;              /* under lock: the disk thread has stopped running the loop */
     struct mutex lock;
-    struct cond has_job;
+    struct cond changed;        /* signalled when job, is_stopped or has_left_loop is set */
     struct node_disk_job *job;  /* under lock; NULL: none */
     bool is_stopped;            /* under lock */
     atomic_uint parts_done;     /* parts that are completed, and not yet reported to the loop */
@@ -67,9 +68,9 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job);
 /* Runs the job that real_disk_submit has left to the loop, and reports its parts to the node. Returns false if there
  * was none. Thread: loop */
 bool real_disk_run_on_loop(struct real_disk *disk, struct node *node);
-/* Records how long a part of a job took on the loop. After slow parts, sets thread_until_ms, so that the disk thread
+/* Records how long a part of a job took on the loop. After slow parts, sets avoid_loop_until_ms, so that the disk thread
  * runs all jobs for a while. Thread: loop */
-void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms);
+void real_disk_record_duration(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms);
 unsigned real_disk_take_done(struct real_disk *disk); /* returns and resets parts_done. Thread: loop */
 /* Waits for the running job and ends the thread. Does nothing if the thread was not started. */
 void real_disk_stop(struct real_disk *disk);
@@ -128,12 +129,12 @@ struct real {
     unsigned lanes_count; /* number of lanes whose thread is started. Thread: loop */
     /* The running job of each lane; NULL: none. Thread: loop */
     struct node_background_job *background_jobs[NODE_BACKGROUND_LANES];
-    struct node_disk_job *job;       /* the submitted disk job; NULL: none. Thread: loop */
+    struct node_disk_job *disk_job;  /* the submitted disk job; NULL: none. Thread: loop */
     atomic_uint_fast64_t stop_at_ms; /* deadline that node_stop has set; 0: not stopping */
     bool is_claimed;                 /* the loop thread has started. Thread: loop */
     uint64_t calls_ended_ms;         /* when node_end_calls was called; 0: not yet. Thread: loop */
     atomic_bool is_failed;
-    bool has_stopped;            /* node_stop has shut the node down cleanly */
+    bool is_clean_stop;          /* node_stop has shut the node down cleanly */
     struct certificate_key *key; /* owned */
     char *alarms_path;           /* owned; NULL: not set yet */
     char *ballast_path;          /* owned */

@@ -17,7 +17,7 @@ struct peer {
     bool is_link_broken; /* its link broke, and nothing has arrived from it since */
 
     /* From the peer's last report of its clock (time/cluster_time.c) */
-    int64_t clock_ms;        /* the peer's wall clock minus this node's boot clock */
+    int64_t clock_offset_ms; /* the peer's wall clock minus this node's boot clock */
     uint64_t clock_heard_ms; /* boot clock when the report arrived; 0: there was none */
     uint64_t trusted_ms;     /* the peer's trusted time in that report (rule 4 in cluster_time.c) */
 

@@ -64,7 +64,7 @@ struct cluster_time {
 /* Summary of the clocks that the members have reported recently. */
 struct poll {
     /* number of members that count towards the majority, and of those that have replied, with this node */
-    uint32_t members, heard;
+    uint32_t members_count, heard_count;
     int64_t median_offset_ms; /* the median offset; this node's own offset if no majority agrees */
     bool is_agreed;           /* a majority of the members is near the median */
     uint64_t trusted_ms;      /* the latest trusted time among the members that have replied */
@@ -143,7 +143,7 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
 
     /* Store the peer's clock as an offset, assuming that the peer read it halfway through the round trip. */
     if (is_answer) {
-        peer->clock_ms = offset_of(clock->wall_ms, boot_ms - round_trip_ms / 2);
+        peer->clock_offset_ms = offset_of(clock->wall_ms, boot_ms - round_trip_ms / 2);
         peer->trusted_ms = MIN(clock->trusted_ms, TIME_MAX_MS);
         peer->clock_heard_ms = boot_ms;
     }
@@ -161,17 +161,17 @@ static int compare_offsets(const void *a, const void *b)
 
 /* Returns whether the peer counts towards the majority even while it does not reply. Nodes that have never
  * connected and leaving nodes do not, so that their absence cannot stop the time. */
-static bool is_full_member(const struct peer *peer)
+static bool counts_while_silent(const struct peer *peer)
 {
     return !peer->is_awaited && peer->state != MEMBERS_LEAVING;
 }
 
 /* Summarizes the recent clocks, beginning with this node's own: their median, whether a majority of the members agrees
  * with it (rule 1), and the latest trusted time. If no majority agrees, this node's clock replaces the median. */
-static struct poll take_poll(const struct node *node)
+static struct poll summarize_clocks(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
-    struct poll ret = {.members = 1, .heard = 1, .trusted_ms = node->time->trusted_ms};
+    struct poll ret = {.members_count = 1, .heard_count = 1, .trusted_ms = node->time->trusted_ms};
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
         if (peer->member.id == node->options.id)
@@ -180,21 +180,21 @@ static struct poll take_poll(const struct node *node)
         /* A silent peer adds no clock. But it still counts among the members of which a majority must agree, unless it
          * is leaving or has never connected. */
         if (has_recent_clock(node, peer, TIME_FRESH_MS)) {
-            clocks[ret.heard++] = peer->clock_ms;
+            clocks[ret.heard_count++] = peer->clock_offset_ms;
             ret.trusted_ms = MAX(ret.trusted_ms, peer->trusted_ms);
-            ret.members++;
-        } else if (is_full_member(peer)) {
-            ret.members++;
+            ret.members_count++;
+        } else if (counts_while_silent(peer)) {
+            ret.members_count++;
         }
     }
 
-    qsort(clocks, ret.heard, sizeof(clocks[0]), compare_offsets);
-    ret.median_offset_ms = clocks[ret.heard / 2];
+    qsort(clocks, ret.heard_count, sizeof(clocks[0]), compare_offsets);
+    ret.median_offset_ms = clocks[ret.heard_count / 2];
     uint32_t agreeing = 0;
-    for (uint32_t i = 0; i < ret.heard; i++)
+    for (uint32_t i = 0; i < ret.heard_count; i++)
         agreeing += is_same_time(clocks[i], ret.median_offset_ms);
 
-    ret.is_agreed = agreeing * 2 > ret.members;
+    ret.is_agreed = agreeing * 2 > ret.members_count;
     if (!ret.is_agreed)
         ret.median_offset_ms = own_offset(node);
     return ret;
@@ -216,8 +216,8 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     else if (time->step_since_ms == 0 || !is_same_time(poll->median_offset_ms, time->step_offset_ms))
         time->step_since_ms = boot_now(node);
     time->step_offset_ms = poll->median_offset_ms;
-    bool must_wait = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
-    bool is_confirmed = poll->is_agreed && !must_wait;
+    bool is_step_pending = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
+    bool is_confirmed = poll->is_agreed && !is_step_pending;
 
     if (!time->was_ever_confirmed) {
         /* No majority has agreed since this node started, so the node has not used its time yet, and may change it
@@ -233,7 +233,7 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     time->was_ever_confirmed |= is_confirmed;
 
     /* While a forward step is pending, this node's time may be behind, so it must not timestamp commands. */
-    bool is_behind = must_wait && ahead_ms > 0;
+    bool is_behind = is_step_pending && ahead_ms > 0;
     atomic_store(&node->clock.is_known, time->was_ever_confirmed && !is_behind);
     return is_confirmed;
 }
@@ -315,10 +315,10 @@ static void update_alarms(struct node *node, const struct poll *poll, bool is_co
                    "%s until the clocks have been steady for %d s: if this lasts, check NTP on all nodes", effect,
                    TIME_FRESH_MS / 1000);
     } else {
-        bool hears_majority = poll->heard * 2 > poll->members;
+        bool hears_majority = poll->heard_count * 2 > poll->members_count;
         alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
                    "%s until the clocks of %u of the %u nodes agree within %d s; %u can be reached: %s", effect,
-                   poll->members / 2 + 1, poll->members, TIME_STEP_MS / 1000, poll->heard,
+                   poll->members_count / 2 + 1, poll->members_count, TIME_STEP_MS / 1000, poll->heard_count,
                    hears_majority ? "correct their clocks" : "start or reconnect the others, or remove lost ones");
     }
 
@@ -340,13 +340,13 @@ static void update_alarms(struct node *node, const struct poll *poll, bool is_co
 static void apply_rules(struct node *node)
 {
     struct cluster_time *time = node->time;
-    struct poll poll = take_poll(node);
+    struct poll poll = summarize_clocks(node);
     bool is_confirmed = follow_majority(node, &poll);
 
     /* The brake needs a trusted time to notice a jump. A newly added node has none, and must learn it from an older
      * member. So if no trusted time is known and some members have not replied, wait for them before confirming the
      * time. The wait ends TIME_FRESH_MS after this node has started or joined. */
-    bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard < poll.members;
+    bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard_count < poll.members_count;
     if (may_learn_trusted && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
         is_confirmed = false;
 
@@ -384,8 +384,8 @@ bool time_turn(struct node *node)
     }
 
     /* An operator who clears the alarm accepts the current time (rule 4). */
-    bool is_cleared = time->is_braked && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
-    if (is_cleared) {
+    bool is_alarm_cleared = time->is_braked && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
+    if (is_alarm_cleared) {
         time->is_braked = false;
         time->trusted_ms = node_time_ms(node);
     }
@@ -395,7 +395,7 @@ bool time_turn(struct node *node)
      * up as the time of joining. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
-    else if (is_due || is_cleared || !time->was_ever_confirmed)
+    else if (is_due || is_alarm_cleared || !time->was_ever_confirmed)
         apply_rules(node);
 
     return time_is_known(node) && !was_known;

@@ -10,7 +10,7 @@
  * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have
  * stopped.
  *
- * A time passes through the fields of struct backup_time: a client's thread sets told_ms, the node's event loop moves
+ * A time passes through the fields of struct backup_time: a client's thread sets reported_ms, the node's event loop moves
  * it to known_ms, the disk thread writes storing_ms, and then stored_ms shows it to all threads. */
 #include "node/time/last_backup.h"
 
@@ -25,10 +25,10 @@ enum { FUTURE_MS = 60000 }; /* more than the cluster times of two nodes differ *
 
 /* The end of the last backup of one kind. All times are cluster times; 0: none. */
 struct backup_time {
-    atomic_uint_fast64_t told_ms;   /* from a client, and not taken by the loop yet. Thread: any */
-    atomic_uint_fast64_t stored_ms; /* is on the disk. Thread: any */
-    uint64_t known_ms;              /* the latest one, stored or not */
-    uint64_t storing_ms;            /* what the task writes */
+    atomic_uint_fast64_t reported_ms; /* from a client, and not taken by the loop yet. Thread: any */
+    atomic_uint_fast64_t stored_ms;   /* is on the disk. Thread: any */
+    uint64_t known_ms;                /* the latest one, stored or not */
+    uint64_t storing_ms;              /* what the task writes */
 };
 
 struct last_backup {
@@ -39,22 +39,22 @@ struct last_backup {
 };
 
 /* Returns time_ms, or 0 if it lies in the future. */
-static uint64_t unless_future(const struct node *node, uint64_t time_ms)
+static uint64_t zero_if_future(const struct node *node, uint64_t time_ms)
 {
     return time_ms > node_time_ms(node) + FUTURE_MS ? 0 : time_ms;
 }
 
 uint64_t node_last_backup_ms(const struct node *node, enum node_backup_kind kind)
 {
-    return unless_future(node, atomic_load(&node->last_backup->times[kind].stored_ms));
+    return zero_if_future(node, atomic_load(&node->last_backup->times[kind].stored_ms));
 }
 
 uint64_t node_record_backup(struct node *node, enum node_backup_kind kind)
 {
     uint64_t now_ms = node_time_ms(node);
-    atomic_store(&node->last_backup->times[NODE_BACKUP_ANY].told_ms, now_ms);
+    atomic_store(&node->last_backup->times[NODE_BACKUP_ANY].reported_ms, now_ms);
     if (kind == NODE_BACKUP_FULL)
-        atomic_store(&node->last_backup->times[NODE_BACKUP_FULL].told_ms, now_ms);
+        atomic_store(&node->last_backup->times[NODE_BACKUP_FULL].reported_ms, now_ms);
     node->world.wake(node->world.arg);
     return now_ms;
 }
@@ -63,7 +63,7 @@ void last_backup_hear(struct node *node, enum node_backup_kind kind, uint64_t en
 {
     struct backup_time *time = &node->last_backup->times[kind];
     bool is_in_cluster = atomic_load(&node->history) != 0;
-    if (is_in_cluster && unless_future(node, ended_ms) > unless_future(node, time->known_ms))
+    if (is_in_cluster && zero_if_future(node, ended_ms) > zero_if_future(node, time->known_ms))
         time->known_ms = ended_ms;
 }
 
@@ -104,13 +104,13 @@ void last_backup_turn(struct node *node)
 {
     struct last_backup *backup = node->last_backup;
 
-    /* Move the times that clients have reported (told_ms) to known_ms, unless a later backup is known. Most turns have
+    /* Move the times that clients have reported (reported_ms) to known_ms, unless a later backup is known. Most turns have
      * none, so a cheap load comes before the exchange. */
     bool has_changed = false;
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++) {
         struct backup_time *time = &backup->times[kind];
-        if (atomic_load_explicit(&time->told_ms, memory_order_relaxed) != 0)
-            last_backup_hear(node, kind, atomic_exchange(&time->told_ms, 0));
+        if (atomic_load_explicit(&time->reported_ms, memory_order_relaxed) != 0)
+            last_backup_hear(node, kind, atomic_exchange(&time->reported_ms, 0));
         has_changed |= time->known_ms != atomic_load(&time->stored_ms);
     }
 

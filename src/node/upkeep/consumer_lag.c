@@ -23,10 +23,10 @@ struct consumer_lag {
     struct msg_query consumers_query;
     struct node_call call;
     struct node_background_job job;
-    bool is_busy; /* the call or the job is pending, and owns `found` and `is_measured` */
-    bool is_measured;
+    bool is_busy; /* the call or the job is pending, and owns `found` and `has_succeeded` */
+    bool has_succeeded;
     struct oldest found, last_result; /* results of the running measurement, and of the last successful one */
-    uint64_t measured_ms;             /* monotonic: when the last measurement began */
+    uint64_t began_ms;                /* monotonic: when the last measurement began */
 };
 
 /* Updates lag->found with the oldest delete in the slot that one of the consumers has not confirmed. Thread:
@@ -66,8 +66,8 @@ static void measure_slots(struct node_background_job *job)
     arena_init(&arena);
 
     lag->found = (struct oldest){0};
-    lag->is_measured = node_answer(node, &lag->call, /* query */ 0, &arena, &answer, /* why */ NULL) == OK;
-    if (lag->is_measured && answer.consumers.count > 0) {
+    lag->has_succeeded = node_answer(node, &lag->call, /* query */ 0, &arena, &answer, /* why */ NULL) == OK;
+    if (lag->has_succeeded && answer.consumers.count > 0) {
         for (slot_id slot = 0; slot < node->groups_count; slot++)
             if (node->groups[slot].role == RAFT_LEADER)
                 measure_slot(lag, &answer.consumers, slot);
@@ -90,7 +90,7 @@ static void end_measurement(struct node_background_job *job)
 static void publish_result(struct node_background_job *job)
 {
     struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
-    if (lag->is_measured)
+    if (lag->has_succeeded)
         lag->last_result = lag->found;
     end_measurement(job);
 }
@@ -112,9 +112,9 @@ static void on_consumers_read(struct node_call *call, void *arg)
 void consumer_lag_each_second(struct node *node)
 {
     struct consumer_lag *lag = node->upkeep->consumer_lag;
-    if (lag->is_busy || node->now_ms - lag->measured_ms < NODE_CONSUMERS_INTERVAL_MS)
+    if (lag->is_busy || node->now_ms - lag->began_ms < NODE_CONSUMERS_INTERVAL_MS)
         return;
-    lag->measured_ms = node->now_ms;
+    lag->began_ms = node->now_ms;
 
     if (!upkeep_leads_any(node)) {
         lag->last_result = (struct oldest){0};

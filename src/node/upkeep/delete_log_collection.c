@@ -26,7 +26,7 @@
  * An operator's force_floor overrides all four. It keeps only a job whose purge this slot has not proven.
  *
  * Terms:
- *   old          older than delete_log_retention_ms, that is, from before the time young_ms. A record that is dated
+ *   old          older than delete_log_retention_ms, that is, from before the time retention_cutoff_ms. A record that is dated
  *                in the future, because clocks were ahead, is old once a later record is
  *   front        a log index up to which no record is left. Searches of the delete log begin after it
  *   job          deletes the selected messages of a slot in many steps. It has a row of its own
@@ -63,15 +63,15 @@ struct collection_plan {
     struct msg_awaited awaited; /* the job or erasure that keeps records which are old enough */
     bool waits_for_other_slots; /* an old job stays, because another slot may await it */
     uint64_t overdue_ms;        /* how long the oldest record has been past the retention; 0: it is not */
-    bool has_more;              /* the scan stopped at its limit, and more records may be removable */
+    bool has_hit_scan_limit;    /* the scan stopped at its limit, and more records may be removable */
 };
 
 /* What limits the removal of records. */
 struct bounds {
-    raft_index front;          /* no record is at or below this log index */
-    raft_index applied_by_all; /* the lowest applied index of the members */
-    raft_index applied_here;   /* this node's applied index */
-    uint64_t young_ms;         /* records from this time on are still within the retention */
+    raft_index front;             /* no record is at or below this log index */
+    raft_index applied_by_all;    /* the lowest applied index of the members */
+    raft_index applied_here;      /* this node's applied index */
+    uint64_t retention_cutoff_ms; /* records from this time on are still within the retention */
 };
 
 /* Sets all bounds except `front`. status has the applied index that each member has last reported to this leader. */
@@ -79,7 +79,7 @@ static void find_bounds(struct group *group, const struct raft_status *status, s
 {
     const struct node *node = group->node;
     *ret = (struct bounds){.applied_by_all = group->applied, .applied_here = group->applied};
-    ret->young_ms = node_ago_ms(node, node->options.delete_log_retention_ms);
+    ret->retention_cutoff_ms = node_ago_ms(node, node->options.delete_log_retention_ms);
 
     for (uint32_t i = 0; i < status->peers_count; i++)
         if (status->peers[i].applied < ret->applied_by_all)
@@ -191,7 +191,8 @@ static bool prepare_front(struct group *group)
  * A record that was written while the clocks were ahead is dated in the future, and would hold up the removal until
  * that date. But it is older than every record after it. So look for the first record that is not dated in the future.
  * If that record is old, its log index is the result. */
-static enum err find_old_before(struct node *node, slot_id slot, raft_index front, uint64_t young_ms, raft_index *ret)
+static enum err find_old_before(struct node *node, slot_id slot, raft_index front, uint64_t retention_cutoff_ms,
+                                raft_index *ret)
 {
     struct row_applied applied;
     store_last_applied(node->store, slot, &applied);
@@ -211,7 +212,7 @@ static enum err find_old_before(struct node *node, slot_id slot, raft_index fron
         } else if (record->deleted_at_ms > now_ms) {
             low = record->log_index + 1;
         } else {
-            if (record->deleted_at_ms < young_ms)
+            if (record->deleted_at_ms < retention_cutoff_ms)
                 *ret = MAX(*ret, record->log_index);
             high = probe - 1;
         }
@@ -233,7 +234,7 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
     /* The records before old_before are old, even if they are dated in the future. If this search fails, the scan
      * below is harmless: the error is returned at the end, and the caller discards the plan. */
     raft_index old_before;
-    enum err err = find_old_before(group->node, group->slot, bounds->front, bounds->young_ms, &old_before);
+    enum err err = find_old_before(group->node, group->slot, bounds->front, bounds->retention_cutoff_ms, &old_before);
 
     struct store_iter *iter = store_iter_delete_log(group->node->store, NULL, group->slot, /* channel */ NULL,
                                                     bounds->front + 1, bounds->applied_here);
@@ -247,7 +248,7 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
 
     for (uint32_t seen = 1; seen <= NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        bool is_dated_old = record->deleted_at_ms < bounds->young_ms;
+        bool is_dated_old = record->deleted_at_ms < bounds->retention_cutoff_ms;
         if (!is_dated_old && record->log_index >= old_before) {
             must_stay_from = record->log_index;
             break;
@@ -259,12 +260,12 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
 
         /* The first old record tells how long the removal has been due. */
         if (is_dated_old && plan->overdue_ms == 0)
-            plan->overdue_ms = bounds->young_ms - record->deleted_at_ms;
+            plan->overdue_ms = bounds->retention_cutoff_ms - record->deleted_at_ms;
 
         *ret_last_old = record->log_index;
         if (record->log_index <= last_unneeded) {
             plan->requested_floor_after = record->log_index;
-            plan->has_more = seen == NODE_COLLECT_MAX_RECORDS;
+            plan->has_hit_scan_limit = seen == NODE_COLLECT_MAX_RECORDS;
         }
     }
 
@@ -273,8 +274,8 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
     raft_index last_old_job = 0;
     if (err == OK)
         err = msg_find_old_jobs(group->node->msg, group->slot, plan->requested_floor_before,
-                                MIN(last_unneeded, must_stay_from - 1), bounds->young_ms, node_time_ms(group->node),
-                                &last_old_job);
+                                MIN(last_unneeded, must_stay_from - 1), bounds->retention_cutoff_ms,
+                                node_time_ms(group->node), &last_old_job);
     plan->requested_floor_after = MAX(plan->requested_floor_after, last_old_job);
     plan->floor_after = MAX(plan->floor_after, plan->requested_floor_after);
 
@@ -299,7 +300,7 @@ static enum err raise_past_excess(struct group *group, const struct bounds *boun
 
     plan->floor_after = MAX(plan->floor_after, excess.last_index);
     plan->may_need_install = excess.last_index > bounds->applied_by_all;
-    plan->has_more |= excess.count == NODE_COLLECT_MAX_RECORDS;
+    plan->has_hit_scan_limit |= excess.count == NODE_COLLECT_MAX_RECORDS;
     return err;
 }
 
@@ -318,13 +319,14 @@ static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, 
 static enum err keep_awaited(struct group *group, const struct bounds *bounds, bool force, struct collection_plan *plan)
 {
     struct node *node = group->node;
-    raft_index floor = plan->requested_floor_before, wanted = plan->requested_floor_after;
-    if (wanted == floor)
+    raft_index current_floor = plan->requested_floor_before, planned_floor = plan->requested_floor_after;
+    if (planned_floor == current_floor)
         return OK;
 
     /* With force, only a job that is not purged everywhere stays. */
-    enum err err = force ? msg_find_unpurged_job(node->msg, group->slot, floor, wanted, &plan->awaited.index)
-                         : find_awaited(node, group->slot, floor, bounds->front, wanted, &plan->awaited);
+    enum err err =
+        force ? msg_find_unpurged_job(node->msg, group->slot, current_floor, planned_floor, &plan->awaited.index)
+              : find_awaited(node, group->slot, current_floor, bounds->front, planned_floor, &plan->awaited);
     if (err == OK && plan->awaited.index != 0)
         plan->requested_floor_after = plan->awaited.index - 1;
     return err;
@@ -335,24 +337,24 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
  * until a poll has shown that no slot awaits it. */
 static enum err keep_for_other_slots(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
 {
-    raft_index current = plan->requested_floor_before, wanted = plan->requested_floor_after;
-    if (wanted == current)
+    raft_index current_floor = plan->requested_floor_before, planned_floor = plan->requested_floor_after;
+    if (planned_floor == current_floor)
         return OK;
 
-    raft_index first_kept;
-    enum err err = job_poll_find_kept(group, current, wanted, &first_kept);
-    if (err != OK || first_kept == 0) /* 0: no job must stay */
+    raft_index first_kept_job;
+    enum err err = job_poll_find_kept(group, current_floor, planned_floor, &first_kept_job);
+    if (err != OK || first_kept_job == 0) /* 0: no job must stay */
         return err;
-    plan->requested_floor_after = first_kept - 1;
+    plan->requested_floor_after = first_kept_job - 1;
     plan->waits_for_other_slots = true;
 
     /* Request a new poll, so that a later plan can remove the job. Polls can be minutes apart. So ask about all old
-     * jobs, including those after `wanted`, which this plan has not reached. */
+     * jobs, including those after planned_floor, which this plan has not reached. */
     raft_index last_old;
-    err = msg_find_old_jobs(group->node->msg, group->slot, current, bounds->applied_here, bounds->young_ms,
-                            node_time_ms(group->node), &last_old);
+    err = msg_find_old_jobs(group->node->msg, group->slot, current_floor, bounds->applied_here,
+                            bounds->retention_cutoff_ms, node_time_ms(group->node), &last_old);
     if (err == OK)
-        job_poll_request(group, MAX(wanted, last_old));
+        job_poll_request(group, MAX(planned_floor, last_old));
     return err;
 }
 
@@ -422,7 +424,7 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
 
 /* Records for the metrics whether the removal of old records is late: since when (owed->since_ms) and why
  * (owed->blocked_by). If blocked_by stays NULL, the slot is not reported as late. */
-static void note_delay(struct group *group, const struct collection_plan *plan)
+static void record_delay(struct group *group, const struct collection_plan *plan)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct owed *owed = &upkeep->delete_log;
@@ -490,10 +492,10 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
 {
     struct msg_slot_state state;
     raft_index old_before;
-    uint64_t young_ms = node_ago_ms(node, TUNED(node, delete_log_retention_ms));
+    uint64_t retention_cutoff_ms = node_ago_ms(node, TUNED(node, delete_log_retention_ms));
     if (msg_get_slot_state(node->msg, slot, &state, NULL) != OK ||
         find_front(node, slot, front, state.floor, &front) != OK ||
-        find_old_before(node, slot, front, young_ms, &old_before) != OK)
+        find_old_before(node, slot, front, retention_cutoff_ms, &old_before) != OK)
         return;
 
     /* As in raise_past_old: read the records up to the first young one. Those before the log index old_before are old
@@ -502,7 +504,7 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
     raft_index last_record = 0;
     for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (record->deleted_at_ms >= young_ms && record->log_index >= old_before)
+        if (record->deleted_at_ms >= retention_cutoff_ms && record->log_index >= old_before)
             break;
         last_record = record->log_index;
     }
@@ -511,7 +513,7 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
     /* Read the old jobs. Then, as in keep_awaited, look for an awaited job or erasure among all that is old. */
     raft_index last_old_job = 0;
     if (err == OK)
-        err = msg_find_old_jobs(node->msg, slot, state.requested_floor, /* max_index */ UINT64_MAX, young_ms,
+        err = msg_find_old_jobs(node->msg, slot, state.requested_floor, /* max_index */ UINT64_MAX, retention_cutoff_ms,
                                 /* now_ms */ UINT64_MAX, &last_old_job);
     if (err == OK)
         err = find_awaited(node, slot, state.requested_floor, front, MAX(last_record, last_old_job),
@@ -551,14 +553,14 @@ void delete_log_each_second(struct group *group)
         return;
     }
 
-    note_delay(group, &plan);
+    record_delay(group, &plan);
     if (!has_work(&plan) || replica_is_halted(group))
         return;
     struct raft_pos pos;
     if (propose_floors(group, &plan, /* is_by_operator */ false, &pos) != OK)
         return; /* the next check retries */
 
-    if (plan.has_more)
+    if (plan.has_hit_scan_limit)
         delete_log_check_soon(group); /* or else new records could arrive faster than old ones go */
 }
 

@@ -13,7 +13,8 @@
  * schedule, being more than AHEAD_MS ahead, will soon be due. Otherwise only the rows of due channels are read.
  *
  * Steps go round the slots. A slot gets its next step only when its commands are applied, so the speed of the cluster
- * sets the pace. After STEP_CHANNELS proposals, all slots wait for the latest slot's commands, for at most a second.
+ * sets the pace. After PROPOSALS_BEFORE_WAIT proposals, all slots wait for the latest slot's commands, for at most a
+ * second.
  *
  * A channel is checked at most once a second, however busy it is. Exception: if a check leaves work undone, the channel
  * keeps its old due time. So it is checked again at once, and the metrics show how late the work is.
@@ -47,14 +48,13 @@
 #include "wire/command.h"
 
 enum {
-    AHEAD_MS = 3600000,               /* the schedule has the channels that are due within this time */
-    SCAN_EARLY_MS = 600000,           /* a scan begins this long before the first unscheduled channel is due */
-    DAMAGED_MS = 10000,               /* delay before damaged rows are read again */
-    REFUSED_MS = NODE_SECOND_MS / 10, /* a slot pauses this long after a refused command */
-    BACK_MS = 2000,                   /* if the time goes back by more than this, the schedules are rebuilt */
-    /* Two limits: the due channels in one step, and the commands that expiry proposes before it waits for them to be
-     * applied */
-    STEP_CHANNELS = 256
+    AHEAD_MS = 3600000,                     /* the schedule has the channels that are due within this time */
+    SCAN_EARLY_MS = 600000,                 /* a scan begins this long before the first unscheduled channel is due */
+    DAMAGE_RETRY_MS = 10000,                /* delay before damaged rows are read again */
+    REFUSAL_PAUSE_MS = NODE_SECOND_MS / 10, /* a slot pauses this long after a refused command */
+    BACK_MS = 2000,                         /* if the time goes back by more than this, the schedules are rebuilt */
+    STEP_CHANNELS = 256,                    /* the most due channels in one step */
+    PROPOSALS_BEFORE_WAIT = 256             /* after this many commands, expiry waits for them to be applied */
 };
 
 /* A channel in the schedule. While a step checks the channel, the item is in the map but not in the heap. */
@@ -80,24 +80,24 @@ struct schedule {
     struct channel scan_after; /* the running scan continues after this channel; its id is owned */
 
     struct raft_pos proposed; /* log position of the last proposed command */
-    /* Both monotonic. proposed_ms: when the last command was proposed. retry_ms: no step begins before this time. */
-    uint64_t proposed_ms, retry_ms;
+    /* Both monotonic. proposed_ms: when the last command was proposed. paused_until_ms: no step begins before this time. */
+    uint64_t proposed_ms, paused_until_ms;
     /* why ("damaged" or "undecided") and since when expiry is blocked, for the report of overdue work */
     struct owed blocked;
     uint64_t damage_ms; /* monotonic: when a step last found damaged rows */
 };
 
 struct expiry {
-    struct schedule *slots;   /* owned */
-    uint64_t now_ms;          /* cluster time of this turn of the loop */
-    slot_id slot;             /* the slot that ran the last step */
-    bool may_have_work;       /* a slot may have something to do now */
-    uint32_t unawaited_count; /* commands proposed since expiry last waited for its commands to be applied */
+    struct schedule *slots;        /* owned */
+    uint64_t cluster_ms;           /* cluster time of this turn of the loop */
+    slot_id current_slot;          /* the slot that ran the last step */
+    bool may_have_work;            /* a slot may have something to do now */
+    uint32_t proposals_since_wait; /* commands proposed since expiry last waited for its commands to be applied */
 
     struct node_background_job job;
     /* While is_step_running, the background thread owns the fields below.
-     * is_obsolete: the step's schedule was discarded. */
-    bool is_step_running, is_obsolete;
+     * is_step_obsolete: the step's schedule was discarded. */
+    bool is_step_running, is_step_obsolete;
     struct msg_expired_query query;
     struct arena arena;
     struct msg_expired found;
@@ -140,7 +140,8 @@ static void remove_from_heap(struct schedule *schedule, struct scheduled_channel
 /* Schedules the channel for due->due_ms, but not before earliest_ms. If it is already scheduled earlier, it keeps that
  * time. A time more than AHEAD_MS ahead is not scheduled: it only lowers unscheduled_due_ms, so that a later scan finds
  * the channel. */
-static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t earliest_ms, uint64_t now_ms)
+static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t earliest_ms,
+                         uint64_t cluster_ms)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(due->channel, space);
@@ -152,7 +153,7 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
 
-    if (due_ms > now_ms + AHEAD_MS) {
+    if (due_ms > cluster_ms + AHEAD_MS) {
         schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, due_ms);
         return;
     }
@@ -201,23 +202,23 @@ static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
 {
     struct expiry *expiry = arg;
     struct schedule *schedule = &expiry->slots[slot];
-    uint64_t now_ms = expiry->now_ms;
+    uint64_t cluster_ms = expiry->cluster_ms;
     if (schedule->term == 0)
         return;
 
     /* The delay of MSG_AGAIN_MS keeps a busy channel from being checked more than once a second. An empty id means that
      * the rules have changed. Any channel may then be due now, which starts a scan. */
     if (due->channel.id.len > 0)
-        schedule_add(schedule, due, now_ms + MSG_AGAIN_MS, now_ms);
+        schedule_add(schedule, due, cluster_ms + MSG_AGAIN_MS, cluster_ms);
     else
-        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, now_ms);
+        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, cluster_ms);
 }
 
 /* ---- background thread ----------------------------------------------------------------------- */
 
 /* Drops those commands of a checked channel that need a damaged row and would halt the slot. If there are any, marks
  * the channel as damaged. */
-static enum err check_commands(const struct group *group, struct msg_expired_channel *item, struct why *why)
+static enum err drop_damaged_commands(const struct group *group, struct msg_expired_channel *item, struct why *why)
 {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < item->commands_count; i++) {
@@ -240,7 +241,7 @@ static void step_run(struct node_background_job *job)
     struct msg_expired *found = &expiry->found;
     expiry->err = msg_find_expired(job->node->msg, &expiry->query, &expiry->arena, found, &expiry->why);
     for (uint32_t i = 0; expiry->err == OK && i < found->count; i++)
-        expiry->err = check_commands(&job->node->groups[expiry->query.slot], &found->channels[i], &expiry->why);
+        expiry->err = drop_damaged_commands(&job->node->groups[expiry->query.slot], &found->channels[i], &expiry->why);
 }
 
 /* ---- the result of a step -------------------------------------------------------------------- */
@@ -258,22 +259,22 @@ static bool propose(struct group *group, const struct command *command)
     struct schedule *schedule = schedule_of(group);
     struct node *node = group->node;
     struct raft_pos pos;
-    if (node->now_ms < schedule->retry_ms)
+    if (node->now_ms < schedule->paused_until_ms)
         return false;
 
     if (!leads_healthy_slot(group) || route_propose_own(group, command, &pos) != OK) {
-        schedule->retry_ms = node->now_ms + REFUSED_MS;
+        schedule->paused_until_ms = node->now_ms + REFUSAL_PAUSE_MS;
         return false;
     }
 
     schedule->proposed = pos;
     schedule->proposed_ms = node->now_ms;
-    node->upkeep->expiry->unawaited_count++;
+    node->upkeep->expiry->proposals_since_wait++;
     return true;
 }
 
 /* Marks the slot's expiry as blocked by damaged rows, and reports them. */
-static void note_damage(struct group *group)
+static void report_damage(struct group *group)
 {
     struct schedule *schedule = schedule_of(group);
     schedule->damage_ms = group->node->now_ms;
@@ -287,16 +288,16 @@ static void note_damage(struct group *group)
 /* Proposes the commands that a step has found for one channel, and schedules the channel again. old_due_ms is the time
  * at which it was due. */
 static void propose_and_reschedule(struct group *group, const struct msg_expired_channel *checked, uint64_t old_due_ms,
-                                   uint64_t now_ms)
+                                   uint64_t cluster_ms)
 {
     struct schedule *schedule = schedule_of(group);
     struct msg_due due = checked->due;
 
     /* A damaged channel that yields no command is read again only after a pause. */
     if (checked->is_damaged) {
-        note_damage(group);
+        report_damage(group);
         if (checked->commands_count == 0)
-            due.due_ms = now_ms + DAMAGED_MS;
+            due.due_ms = cluster_ms + DAMAGE_RETRY_MS;
     }
 
     /* If a command is refused, the channel keeps its old due time, and so is checked again at once. */
@@ -305,12 +306,12 @@ static void propose_and_reschedule(struct group *group, const struct msg_expired
             due.due_ms = old_due_ms;
 
     /* schedule_add puts the channel back into the heap only if it is due within AHEAD_MS. */
-    schedule_add(schedule, &due, old_due_ms, now_ms);
+    schedule_add(schedule, &due, old_due_ms, cluster_ms);
     free_item_if_unscheduled(schedule, due.channel);
 }
 
 /* After a step of a scan, records after which channel the scan continues, or that it has ended. */
-static void advance_scan(struct group *group, const struct msg_expired *found, uint64_t now_ms)
+static void advance_scan(struct group *group, const struct msg_expired *found, uint64_t cluster_ms)
 {
     struct schedule *schedule = schedule_of(group);
     struct bytes resume_after_id = found->next.id;
@@ -318,8 +319,8 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
     /* The scan has skipped damaged rows, so request another scan for rescan_ms. The next scan always begins at
      * unscheduled_due_ms - SCAN_EARLY_MS, which is why SCAN_EARLY_MS is added here. */
     if (found->has_damage) {
-        note_damage(group);
-        uint64_t rescan_ms = now_ms + DAMAGED_MS;
+        report_damage(group);
+        uint64_t rescan_ms = cluster_ms + DAMAGE_RETRY_MS;
         schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, rescan_ms + SCAN_EARLY_MS);
     }
 
@@ -331,7 +332,7 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
     else
         schedule->running_scan_due_ms = MSG_NEVER; /* no channel is left: the scan has ended */
 
-    schedule->scanned_ms = now_ms;
+    schedule->scanned_ms = cluster_ms;
 }
 
 /* Acts on the result of a step: proposes its commands, and schedules its channels again. */
@@ -341,7 +342,7 @@ static void use_step_result(struct group *group)
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = schedule_of(group);
     const struct msg_expired *found = &expiry->found;
-    uint64_t now_ms = expiry->now_ms;
+    uint64_t cluster_ms = expiry->cluster_ms;
 
     /* The step has read the slot's retention rules. Those of slot 0 are the original, so pass them to rule_copies.c,
      * which keeps the copies in the other slots up to date. */
@@ -357,17 +358,17 @@ static void use_step_result(struct group *group)
      * channels come from a scan. They had no due time, so they count as due now. */
     for (uint32_t i = 0; i < found->count; i++) {
         bool was_due = i < expiry->query.count;
-        uint64_t old_due_ms = was_due ? expiry->query.channels[i].due_ms : now_ms;
-        propose_and_reschedule(group, &found->channels[i], old_due_ms, now_ms);
+        uint64_t old_due_ms = was_due ? expiry->query.channels[i].due_ms : cluster_ms;
+        propose_and_reschedule(group, &found->channels[i], old_due_ms, cluster_ms);
     }
 
     /* If the stale rows of the ttl index could not be dropped, check their channels again. */
     for (uint32_t i = 0; !are_drops_proposed && i < found->drops.count; i++)
-        schedule_add(schedule, &(struct msg_due){.channel = found->drops.rows[i].channel}, /* earliest_ms */ now_ms,
-                     now_ms);
+        schedule_add(schedule, &(struct msg_due){.channel = found->drops.rows[i].channel}, /* earliest_ms */ cluster_ms,
+                     cluster_ms);
 
     if (expiry->query.scans)
-        advance_scan(group, found, now_ms);
+        advance_scan(group, found, cluster_ms);
 }
 
 /* Returns whether the error of a step must stop the node. Damaged rows do not. An error other than a disk failure
@@ -390,16 +391,16 @@ static void step_done(struct node_background_job *job)
 
     if (is_fatal(group, expiry->err)) {
         node_fail(node, expiry->err, expiry->why.text);
-    } else if (expiry->is_obsolete || schedule->term != group->term || !leads_healthy_slot(group)) {
+    } else if (expiry->is_step_obsolete || schedule->term != group->term || !leads_healthy_slot(group)) {
         /* Drop the result: the schedule was discarded during the step, or this node no longer leads a healthy slot. */
         schedule_discard(schedule);
     } else if (expiry->err == OK) {
         use_step_result(group);
     } else {
         /* Rows that every step needs are damaged. Begin again after a pause. */
-        note_damage(group);
+        report_damage(group);
         schedule_discard(schedule);
-        schedule->retry_ms = node->now_ms + DAMAGED_MS;
+        schedule->paused_until_ms = node->now_ms + DAMAGE_RETRY_MS;
     }
 
     arena_clear(&expiry->arena);
@@ -470,20 +471,20 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
 
 /* Gives a new leader an empty schedule. It does not know when its channels are due, so it assumes that some are due
  * now, which makes a scan begin. */
-static void schedule_restart(struct schedule *schedule, raft_term term, uint64_t now_ms)
+static void schedule_restart(struct schedule *schedule, raft_term term, uint64_t cluster_ms)
 {
     schedule_discard(schedule);
     schedule->term = term;
     schedule->items = map_new();
-    schedule->unscheduled_due_ms = now_ms;
+    schedule->unscheduled_due_ms = cluster_ms;
     schedule->running_scan_due_ms = MSG_NEVER; /* no scan is running */
 }
 
 /* Begins a scan if none is running, and a channel outside the schedule will soon be due. */
-static void begin_scan_if_due(struct schedule *schedule, uint64_t now_ms)
+static void begin_scan_if_due(struct schedule *schedule, uint64_t cluster_ms)
 {
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
-    if (is_scanning || schedule->unscheduled_due_ms > now_ms + SCAN_EARLY_MS)
+    if (is_scanning || schedule->unscheduled_due_ms > cluster_ms + SCAN_EARLY_MS)
         return;
 
     /* The scan visits all channels, and so computes unscheduled_due_ms afresh from those that it leaves out. The old
@@ -498,8 +499,8 @@ static bool begin_step(struct group *group)
     struct node *node = group->node;
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = schedule_of(group);
-    uint64_t cluster_ms = expiry->now_ms;
-    if (!leads_healthy_slot(group) || node->now_ms < schedule->retry_ms || waits_for_apply(group))
+    uint64_t cluster_ms = expiry->cluster_ms;
+    if (!leads_healthy_slot(group) || node->now_ms < schedule->paused_until_ms || waits_for_apply(group))
         return false;
 
     if (schedule->term != group->term)
@@ -520,7 +521,7 @@ static bool begin_step(struct group *group)
     move_due_to_query(expiry, schedule);
 
     expiry->is_step_running = true;
-    expiry->is_obsolete = false;
+    expiry->is_step_obsolete = false;
     background_submit(node, &expiry->job);
     return true;
 }
@@ -530,7 +531,7 @@ static void discard_slot(struct expiry *expiry, slot_id slot)
 {
     schedule_discard(&expiry->slots[slot]);
     if (expiry->is_step_running && expiry->query.slot == slot)
-        expiry->is_obsolete = true;
+        expiry->is_step_obsolete = true;
 }
 
 /* Reads the cluster time. If it has gone back, discards all schedules, because their due times now lie too far
@@ -538,11 +539,11 @@ static void discard_slot(struct expiry *expiry, slot_id slot)
 static void update_time(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
-    uint64_t now_ms = node_time_ms(node);
-    if (now_ms + BACK_MS < expiry->now_ms)
+    uint64_t cluster_ms = node_time_ms(node);
+    if (cluster_ms + BACK_MS < expiry->cluster_ms)
         for (uint32_t i = 0; i < node->groups_count; i++)
             discard_slot(expiry, i);
-    expiry->now_ms = now_ms;
+    expiry->cluster_ms = cluster_ms;
 }
 
 /* Returns whether the slot waits for commands that it has proposed within the last second. */
@@ -565,23 +566,23 @@ void expiry_turn(struct node *node)
         return;
 
     /* After many proposals, wait up to a second for them to be applied. This limits the commands in flight. */
-    if (expiry->unawaited_count >= STEP_CHANNELS) {
-        if (waits_for_recent_apply(&node->groups[expiry->slot]))
+    if (expiry->proposals_since_wait >= PROPOSALS_BEFORE_WAIT) {
+        if (waits_for_recent_apply(&node->groups[expiry->current_slot]))
             return;
-        expiry->unawaited_count = 0;
+        expiry->proposals_since_wait = 0;
     }
 
     /* Start a step for the next slot that has work. If none has, look again in the next turn only if a slot waits for
      * its commands to be applied, because it may have more work then. */
-    bool will_continue = false;
+    bool is_any_slot_waiting = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        expiry->slot = (expiry->slot + 1) % node->groups_count;
-        struct group *group = &node->groups[expiry->slot];
+        expiry->current_slot = (expiry->current_slot + 1) % node->groups_count;
+        struct group *group = &node->groups[expiry->current_slot];
         if (begin_step(group))
             return;
-        will_continue |= waits_for_recent_apply(group);
+        is_any_slot_waiting |= waits_for_recent_apply(group);
     }
-    expiry->may_have_work = will_continue; /* if false, expiry pauses until the next second */
+    expiry->may_have_work = is_any_slot_waiting; /* if false, expiry pauses until the next second */
 }
 
 /* Once a second: discards the schedules that this node can no longer carry out, notes what blocks expiry, and lets
@@ -600,11 +601,11 @@ void expiry_each_second(struct node *node)
             discard_slot(expiry, i);
 
         /* Record for the metrics why a leader cannot delete expired messages, or clear the reason (NULL). A step that
-         * meets damaged rows also sets a reason, and retries after DAMAGED_MS. So clear it only when no step has met
+         * meets damaged rows also sets a reason, and retries after DAMAGE_RETRY_MS. So clear it only when no step has met
          * damage for twice that time. */
         if (is_leader && !leads_healthy_slot(group))
             owed_set(&schedule->blocked, node->now_ms, group->is_undecided ? "undecided" : "damaged");
-        else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
+        else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGE_RETRY_MS)
             owed_set(&schedule->blocked, node->now_ms, NULL);
 
         /* After a restore from a backup, reads wait until this node has deleted the messages that have expired since

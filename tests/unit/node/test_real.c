@@ -705,8 +705,8 @@ END_TEST
 static void take_jobs(struct real_disk *disk, int count, uint64_t sync_ms)
 {
     for (int i = 0; i < count; i++) {
-        real_disk_took(disk, NODE_DISK_APPLY, 100, 0);
-        real_disk_took(disk, NODE_DISK_WRITE, sync_ms * 1000, 0);
+        real_disk_record_duration(disk, NODE_DISK_APPLY, 100, 0);
+        real_disk_record_duration(disk, NODE_DISK_WRITE, sync_ms * 1000, 0);
     }
 }
 
@@ -717,12 +717,12 @@ START_TEST(the_thread_takes_the_jobs_of_a_slow_disk)
         take_jobs(&disk, 1, 150);
         take_jobs(&disk, 100, 1);
     }
-    ck_assert_uint_eq(disk.thread_until_ms, 0); /* single delays */
+    ck_assert_uint_eq(disk.avoid_loop_until_ms, 0); /* single delays */
     take_jobs(&disk, 200, 5);
-    ck_assert_uint_eq(disk.thread_until_ms, 10000);
+    ck_assert_uint_eq(disk.avoid_loop_until_ms, 10000);
     take_jobs(&disk, 1, 600);
-    real_disk_took(&disk, NODE_DISK_UPKEEP, 300000, 0); /* does not shorten the time */
-    ck_assert_uint_eq(disk.thread_until_ms, 300000);
+    real_disk_record_duration(&disk, NODE_DISK_UPKEEP, 300000, 0); /* does not shorten the time */
+    ck_assert_uint_eq(disk.avoid_loop_until_ms, 300000);
 }
 END_TEST
 
