@@ -63,8 +63,9 @@ void notifications_add(struct node *node, struct node_notification notification)
         *position = notifier->notifications_count;
     }
 
-    /* Merge the two ranges: (3, 5] and (5, 8] become (3, 8]. The newer range gives the end, but may also begin earlier:
-     * at 0, after a copy of the slot was installed. For a notification that was just appended, nothing changes. */
+    /* Extend the queued range by the new one: (3, 5] and (5, 8] become (3, 8]. MIN is needed because a replica whose
+     * rows were replaced reports all its entries again: (3, 5] and (0, 8] become (0, 8]. If the notification was
+     * appended above, nothing changes here. */
     struct node_notification *queued = &notifier->notifications[*position - 1];
     queued->after = MIN(queued->after, notification.after);
     queued->through = notification.through;
@@ -101,8 +102,7 @@ void node_notify_listener(struct node *node)
         notifier->on_notification(notifier->arg, notifier->notifications, notifier->notifications_count);
     mutex_unlock(&notifier->lock);
 
-    /* Empty the queue. Each slot remembers the positions of its notifications in the queue; 0 means that it has
-     * none. */
+    /* Empty the queue, and reset each notification's position to 0, which means not queued. */
     notifier->has_ended_call = false;
     for (uint32_t i = 0; i < notifier->notifications_count; i++)
         *position_of(notifier, notifier->notifications[i]) = 0;

@@ -116,8 +116,9 @@ static bool follows(const struct group *group)
 
 void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
 {
-    /* Extend the subscription, unless it lasts long enough already. Retry if another thread has changed it meanwhile.
-     * Add NODE_SUBSCRIPTION_MS, so that the next readers find it long enough, and need not write the shared value. */
+    /* Raise wanted_until_ms, unless it is later than until_ms already. Retry if another thread has changed it
+     * meanwhile. Raise it by NODE_SUBSCRIPTION_MS more than needed, so that the next callers can return without writing
+     * to this shared variable. */
     atomic_uint_fast64_t *wanted = &node->subscriptions->slots[slot].wanted_until_ms;
     uint64_t old_until_ms = atomic_load(wanted);
     do {
@@ -180,9 +181,9 @@ static bool update_subscriptions(struct node *node)
             have_targets_changed = true;
         }
 
-        /* The subscription asks for the changes after heard_index. If this node has a readable replica, which has
-         * only lost its leader, skip the entries that it has applied: it has woken their readers itself. The skipped
-         * changes never enter the ring, so the ring is complete only after them (complete_after). */
+        /* The subscription will ask for the changes after heard_index. A readable replica here, which has only lost its
+         * leader, has already woken the readers for all entries up to group->applied. So ask only for later ones. The
+         * ring will lack the changes that are skipped in this way, so complete_after must move too. */
         if (subscription->is_active && replica_may(group, REPLICA_READ) && subscription->heard_index < group->applied) {
             mutex_lock(&node->subscriptions->lock);
             subscription->complete_after = subscription->heard_index = group->applied;
@@ -371,8 +372,9 @@ static void notify_subscriber(struct node *node, struct subscriber *subscriber)
             slots[notification.slots_count++] = notification_after(group, subscribed->notified_index);
             subscribed->notified_index = group->applied;
         } else if (!subscribed->is_answer_attempted && follows(group)) {
-            /* Nothing has changed, but the latest subscription has had no answer yet. Send an empty range with an
-             * empty list of changes, or the subscriber would turn to another replica. */
+            /* Nothing has changed, but each renewal of the subscription needs one answer, or the subscriber would turn
+             * to another replica. So send an empty range. A node that does not follow the slot stays silent on
+             * purpose. */
             slots[notification.slots_count++] = (struct wire_slot_notification){.slot = subscribed->slot,
                                                                                 .after = subscribed->notified_index,
                                                                                 .through = subscribed->notified_index,
@@ -380,7 +382,6 @@ static void notify_subscriber(struct node *node, struct subscriber *subscriber)
         }
         subscribed->is_answer_attempted = true;
 
-        /* send_and_clear empties `notification` for the next frame. It sends nothing if there are no slots. */
         if (notification.slots_count == FRAME_SLOTS)
             send_and_clear(node, subscriber->id, &notification);
     }
@@ -412,8 +413,8 @@ void subscriptions_turn(struct node *node, bool has_ticked)
 {
     struct subscriptions *all = node->subscriptions;
 
-    /* Send the subscriptions at regular intervals, and at once if a new reader or a lost frame has set all->is_renewal_requested.
-     * In between, check at each tick of the node's timer (has_ticked) whether they must go to other nodes now. */
+    /* Send the subscriptions at regular intervals, and at once if a renewal was requested for a new reader or after a
+     * lost frame. In between, check at each tick of the node's timer whether they must go to other nodes now. */
     bool was_requested = atomic_exchange(&all->is_renewal_requested, false);
     bool is_due = was_requested || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
     if (is_due || has_ticked) {

@@ -44,12 +44,13 @@ static void take_loop_if_hanging(struct real_disk *disk)
 
     mutex_unlock(&disk->lock);
 
-    /* The disk is slow, so keep jobs off the loop for a while. Then run the loop until its own thread sets is_loop_wanted_back. */
+    /* The disk is slow, so keep jobs off the loop for a while. Then become the thread that may use the node, and run
+     * the loop until its own thread wants it back. */
     disk->avoid_loop_until_ms = clock_mono_ms() + STALLED_FOR_MS;
     node_claim_loop(real->node);
     net_loop_stand_in(real->loop, &disk->is_loop_wanted_back);
 
-    /* take_loop_back waits for this signal. It shares the condition variable with the submission of jobs. */
+    /* Let the loop's own thread continue; it waits in take_loop_back. */
     mutex_lock(&disk->lock);
     disk->has_left_loop = true;
     cond_signal(&disk->changed);
@@ -97,18 +98,17 @@ static void take_loop_back(struct real_disk *disk)
 {
     struct real *real = disk->arg;
 
-    /* Ask the disk thread to leave the loop. */
+    /* Ask the disk thread to leave the loop, and wait until it has. */
     atomic_store(&disk->is_loop_wanted_back, true);
     net_loop_wake(real->loop);
 
     mutex_lock(&disk->lock);
-
-    /* When it has left, the disk thread sets has_left_loop and signals has_job. */
     while (!disk->has_left_loop)
         cond_wait_for(&disk->changed, &disk->lock, CHECK_MS);
     disk->has_left_loop = false;
     mutex_unlock(&disk->lock);
 
+    /* Make this thread the owner of the network loop and of the node again. */
     atomic_store(&disk->is_loop_wanted_back, false);
     net_loop_resume(real->loop);
     node_claim_loop(real->node);

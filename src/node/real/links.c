@@ -37,8 +37,8 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
 {
     struct real *real = arg;
 
-    /* src/net has checked the peer against its copy of the member table, but the node may have a newer table.
-     * has_identity says that the peer's data directory belongs to this cluster. */
+    /* Check that the peer is a member. src/net has done so with its copy of the member table, but the node may have a
+     * newer table. has_identity means that the peer is not blank. */
     enum err err =
         node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, /* has_identity */ true, why);
     if (err != OK)
@@ -85,8 +85,7 @@ static enum err load_stored_peer(struct real *real, struct net_member *member, s
 static void on_packet(const struct raft_packet *packet, void *arg)
 {
     struct real *real = arg;
-    real_watch_step(&real->watch);
-    /* tells the watchdog that the loop makes progress */ /* tells the watchdog that the loop makes progress */
+    real_watch_step(&real->watch); /* tells the watchdog that the loop makes progress */
     node_receive(real->node, packet);
 }
 

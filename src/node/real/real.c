@@ -192,7 +192,8 @@ static bool real_advance_stop(struct real *real)
     if (stop_at_ms == 0) /* the node is not stopping */
         return false;
 
-    /* Open calls may finish until the deadline of node_stop. Those that are still open then end with an error. */
+    /* Open calls may finish until the deadline of node_stop. Those that are still open then end with an error. This
+     * happens once: calls_ended_ms is 0 until then. */
     uint64_t now_ms = clock_mono_ms();
     if (real->calls_ended_ms == 0 && (node_is_drained(real->node) || now_ms >= stop_at_ms)) {
         node_end_calls(real->node);
@@ -332,7 +333,7 @@ static bool real_remove_ballast(struct real *real, struct node_boot *boot)
 
     log_warn("node", "the disk is full, the ballast file was removed to open the store");
     boot->has_ballast = false;
-    boot->owes_ballast = true;
+    boot->owes_ballast = true; /* the node must create the file again when there is room */
     return true;
 }
 
@@ -402,8 +403,9 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     open_options.create = true;
     open_options.test_purge = true; /* test at once that this RocksDB can purge deleted bytes from its files */
 
-    /* A store whose Raft log has lost entries may open only if other nodes can supply them. The stored list of
-     * members shows whether there are any (has_peers). Without such a list, the configured members decide. */
+    /* If the Raft log has lost entries, the store may open only if there are other nodes to supply them. The store
+     * calls has_peers, which looks for them in the stored member table. Without such a table, accept_short_log
+     * decides. */
     open_options.accept_short_log = options->members_count > 1;
     open_options.has_peers = node_has_peers;
 
@@ -468,8 +470,7 @@ static void real_free(struct real *real)
 
     node_free(real->node);
 
-    /* After a clean shutdown, flush the store, so that the next start is quick. has_stopped is false after a failed
-     * start. */
+    /* After a clean shutdown, flush the store, so that the next start is quick. */
     if (real->is_clean_stop && !atomic_load(&real->is_failed))
         real_save_store(real);
 

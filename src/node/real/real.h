@@ -68,8 +68,8 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job);
 /* Runs the job that real_disk_submit has left to the loop, and reports its parts to the node. Returns false if there
  * was none. Thread: loop */
 bool real_disk_run_on_loop(struct real_disk *disk, struct node *node);
-/* Records how long a part of a job took on the loop. After slow parts, sets avoid_loop_until_ms, so that the disk thread
- * runs all jobs for a while. Thread: loop */
+/* Records how long a part of a job took on the loop. After slow parts, sets avoid_loop_until_ms, so that the disk
+ * thread runs all jobs for a while. Thread: loop */
 void real_disk_record_duration(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms);
 unsigned real_disk_take_done(struct real_disk *disk); /* returns and resets parts_done. Thread: loop */
 /* Waits for the running job and ends the thread. Does nothing if the thread was not started. */

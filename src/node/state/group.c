@@ -37,9 +37,10 @@ void group_detect_handover(struct group *group, node_id leader, raft_term term)
     if (!has_leader_left)
         return;
 
-    /* When a leader fails, its followers first give it up within the same term: they ask for a pre-vote before they
-     * begin a new one. So if the term rises as the leader leaves, the cause is a transfer, or an election that a
-     * majority has already agreed to. */
+    /* If the leader fails, a follower times out and sets its leader to 0 while the term stays the same, because it must
+     * win a pre-vote before it begins a new term. If the leader hands over, its successor begins a new term at once, so
+     * leader and term change together. An election that a majority has already agreed to looks the same, and also
+     * counts as orderly. */
     bool is_orderly = term > group->term;
     group->handover_ms = is_orderly ? group->node->now_ms : 0;
 }

@@ -146,7 +146,8 @@ void group_detect_handover(struct group *group, node_id leader, raft_term term);
 /* Returns whether the Raft core is quarantined. Unlike the state REPLICA_QUARANTINED, the result stays true during an
  * install. */
 bool group_is_quarantined(const struct group *group);
-/* Marks the group as changed, so that stats.c copies its state for other threads again. */
+/* Marks the group as changed, so that stats.c copies its state for other threads again. Also updates group->has_amnesia
+ * from the Raft core, at once. */
 void group_mark_stats_stale(struct group *group);
 /* Keeps a reference to a payload that was passed to the Raft core, which may return it in its next update.
  * group_release_payloads drops the references. */

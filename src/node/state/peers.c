@@ -35,7 +35,7 @@ bool node_peer_is_up(const struct node *node, node_id id)
 void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, size_t size)
 {
     size_t len = 0;
-    (void)snprintf(ret_text, size, "none");
+    (void)snprintf(ret_text, size, "none"); /* the first id overwrites this */
     for (uint32_t i = 0; i < node->peers_count && len < size; i++) {
         const struct peer *peer = &node->peers[i];
         if (!peer_is_up(node, peer, now_ms))
@@ -89,8 +89,9 @@ void peers_each_second(struct node *node)
         struct peer *peer = &node->peers[i];
         uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
 
-        /* Skip a peer whose connection has broken: it stays down until peers_heard is called. Also skip data
-         * that has arrived since the event loop last set now_ms, because its age would be negative. */
+        /* Skip a peer whose link is broken: it stays down until peers_heard is called. Also skip data that is newer
+         * than node->now_ms, the event loop's cached time: now_ms - contact_ms would wrap around, and the peer would
+         * seem to be down. */
         if (!peer->is_link_broken && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
             mutex_lock(&node->view_lock);
             peer->contact_ms = heard_ms;

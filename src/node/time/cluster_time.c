@@ -136,8 +136,8 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     bool is_answer = clock->answered_ms != 0;
     bool is_timely = clock->answered_ms <= boot_ms && round_trip_ms <= TIME_TRIP_MAX_MS;
 
-    /* A late answer is too imprecise to use. Ignore a request in the same frame too. A node that lacks the peer's clock
-     * asks for it in each reply, so two nodes with a slow link would reply to each other forever. */
+    /* A late answer is too imprecise to use. Do not reply to a request in the same frame either: the reply would ask
+     * again for the clock that is still missing, and on a slow link the two nodes would reply to each other forever. */
     if (is_answer && !is_timely)
         return;
 
@@ -171,6 +171,7 @@ static bool counts_while_silent(const struct peer *peer)
 static struct poll summarize_clocks(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
+    /* Both counts begin at 1, for this node. */
     struct poll ret = {.members_count = 1, .heard_count = 1, .trusted_ms = node->time->trusted_ms};
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
@@ -220,8 +221,8 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     bool is_confirmed = poll->is_agreed && !is_step_pending;
 
     if (!time->was_ever_confirmed) {
-        /* No majority has agreed since this node started, so the node has not used its time yet, and may change it
-         * freely. */
+        /* No majority had agreed before this poll, so the node has timestamped nothing yet, and may change its time
+         * freely. Without a majority, median_offset_ms is this node's own clock. */
         atomic_store(&node->clock.offset_ms, poll->median_offset_ms);
     } else if (is_confirmed && is_step) {
         log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, ahead_ms);
@@ -279,7 +280,8 @@ static void update_is_lacking(struct node *node, const struct poll *poll)
     if (is_lacking == node->clock.is_lacking)
         return;
 
-    /* Two things can make a node unfit to lead: its disk and is_lacking. disk_report tells the Raft groups of both. */
+    /* Despite its name, disk_report covers the clock too: it tells each Raft group whether this node may lead, judging
+     * by the disk and by is_lacking. */
     node->clock.is_lacking = is_lacking;
     disk_report(node);
 }
@@ -390,9 +392,11 @@ bool time_turn(struct node *node)
         time->trusted_ms = node_time_ms(node);
     }
 
-    /* node->history is 0 until this node belongs to a cluster. The rules must wait for that: the node would be a
-     * majority by itself, and would trust its own, possibly wrong clock. Meanwhile joined_ms advances, so that it ends
-     * up as the time of joining. */
+    /* node->history is 0 until this node belongs to a cluster. Until then, skip the rules: the node would be a majority
+     * by itself, and would trust its own, possibly wrong clock. joined_ms is set in each such turn, so that it ends up
+     * as the time of joining.
+     *
+     * Writes must wait for the first confirmation of the time, so until then the rules run in every turn. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
     else if (is_due || is_alarm_cleared || !time->was_ever_confirmed)

@@ -10,8 +10,8 @@
  * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have
  * stopped.
  *
- * A time passes through the fields of struct backup_time: a client's thread sets reported_ms, the node's event loop moves
- * it to known_ms, the disk thread writes storing_ms, and then stored_ms shows it to all threads. */
+ * A time passes through the fields of struct backup_time: a client's thread sets reported_ms, the node's event loop
+ * moves it to known_ms, the disk thread writes storing_ms, and then stored_ms shows it to all threads. */
 #include "node/time/last_backup.h"
 
 #include <stdlib.h>
@@ -104,8 +104,8 @@ void last_backup_turn(struct node *node)
 {
     struct last_backup *backup = node->last_backup;
 
-    /* Move the times that clients have reported (reported_ms) to known_ms, unless a later backup is known. Most turns have
-     * none, so a cheap load comes before the exchange. */
+    /* Move the times that clients have reported (reported_ms) to known_ms, unless a later backup is known. Most turns
+     * have none, so a cheap load comes before the exchange. */
     bool has_changed = false;
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++) {
         struct backup_time *time = &backup->times[kind];
@@ -117,6 +117,7 @@ void last_backup_turn(struct node *node)
     if (backup->is_storing || !has_changed)
         return;
 
+    /* The disk thread writes a copy of the times, because known_ms may change during the write. */
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++)
         backup->times[kind].storing_ms = backup->times[kind].known_ms;
     backup->is_storing = true;

@@ -34,7 +34,8 @@ void current_each_second(struct group *group, uint64_t time_ms)
     if (status.stale_ticks > CURRENT_INTERVAL_MS / node->options.tick_ms)
         return;
 
-    /* Date the record back to when the replica last had every committed entry, rounded to the earlier tick. */
+    /* Date the record back to when the replica last had every committed entry. stale_ticks counts only whole ticks, so
+     * add 1: the stored time may be too early, but must not be too late. */
     uint64_t stale_ms = (status.stale_ticks + 1) * node->options.tick_ms;
     store_put_current(disk_batch(node), group->slot, (struct row_current){group->applied, time_ms - stale_ms});
     upkeep->current_ms = node->now_ms;

@@ -66,7 +66,9 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
     if (err != OK)
         return;
 
-    /* Track how long the newest generation has been dated in the future, by at least the length of a generation. */
+    /* dedup_started_ms is the date of the newest generation. If it is at least quarter_ms in the future, the clocks may
+     * have been set back. Believe that only when it has lasted for FUTURE_WAIT_MS. future_since_ms is when it was first
+     * seen, or 0 while the date is normal. */
     if (state.dedup_started_ms < time_ms + quarter_ms)
         upkeep->future_since_ms = 0;
     else if (upkeep->future_since_ms == 0)

@@ -26,8 +26,8 @@
  * An operator's force_floor overrides all four. It keeps only a job whose purge this slot has not proven.
  *
  * Terms:
- *   old          older than delete_log_retention_ms, that is, from before the time retention_cutoff_ms. A record that is dated
- *                in the future, because clocks were ahead, is old once a later record is
+ *   old          older than delete_log_retention_ms, that is, from before the time retention_cutoff_ms. A record
+ *                that is dated in the future, because clocks were ahead, is old once a later record is
  *   front        a log index up to which no record is left. Searches of the delete log begin after it
  *   job          deletes the selected messages of a slot in many steps. It has a row of its own
  *   purge        to remove the bytes of deleted messages from all files of a node
@@ -104,6 +104,7 @@ static raft_index known_front(const struct group *group)
  * The search begins after `known`, an earlier result or 0. Thread: any */
 static enum err find_front(struct node *node, slot_id slot, raft_index known, raft_index floor, raft_index *ret)
 {
+    /* A sum over at most one record gives the log index of the first record, in last_index. */
     struct msg_deletes_sum first;
     enum err err = msg_sum_deletes(node->msg, slot, known, floor, /* max */ 1, &first, NULL);
     if (err == OK)
@@ -165,8 +166,8 @@ static bool prepare_front(struct group *group)
     struct msg_slot_state state;
     enum err err = msg_get_slot_state(group->node->msg, group->slot, &state, NULL);
 
-    /* If all records are above the floor, there is no first record to look for below it, so start no background search.
-     * The index 0 is always a valid front. Do the same after a read error, which make_plan will meet again and
+    /* The search only looks for records at or below the floor. If the counts show that there are none, skip it, and use
+     * the index 0, which is always a valid front. Do the same after a read error, which make_plan will meet again and
      * report. */
     if (err != OK || state.delete_log_count == state.above_floor_count) {
         front->term = group->term;
@@ -174,7 +175,8 @@ static bool prepare_front(struct group *group)
         return true;
     }
 
-    owed_set(&upkeep->delete_log, group->node->now_ms, "running"); /* a search that hangs becomes overdue */
+    /* Start the search. Tell the metrics that work is running, so that they report it as late if the search hangs. */
+    owed_set(&upkeep->delete_log, group->node->now_ms, "running");
     front->is_searching = true;
     front->slot = group->slot;
     front->search_term = group->term;
@@ -186,11 +188,13 @@ static bool prepare_front(struct group *group)
 
 /* ---- the plan -------------------------------------------------------------------------------- */
 
-/* Finds a log index before which all records are old, whatever their dates say. Sets *ret to it, or to 0.
+/* Finds a log index before which all records are old, even those that are dated in the future. Sets *ret to it, or to 0
+ * if it finds none.
  *
- * A record that was written while the clocks were ahead is dated in the future, and would hold up the removal until
- * that date. But it is older than every record after it. So look for the first record that is not dated in the future.
- * If that record is old, its log index is the result. */
+ * A record that was written while the clocks were ahead would otherwise stay until its wrong date. Example: the record
+ * at index 10 is dated next year, and the one at index 12 last year. Record 10 was written first, so it is old too, and
+ * the result is 12. In general, look for the first record that is not dated in the future, and use its index if it is
+ * old. */
 static enum err find_old_before(struct node *node, slot_id slot, raft_index front, uint64_t retention_cutoff_ms,
                                 raft_index *ret)
 {
@@ -199,8 +203,9 @@ static enum err find_old_before(struct node *node, slot_id slot, raft_index fron
     uint64_t now_ms = node_time_ms(node);
     *ret = 0;
 
-    /* Bisect the log indexes [low, high]: move up past a record from the future, and down otherwise. The first probe
-     * is at `low`, because usually no record is dated in the future. */
+    /* Binary search over the log indexes [low, high]. It assumes that the records from the future come first. If they
+     * do not, the result is still safe, because it is always the index of an old record. The first probe is at `low`,
+     * because usually no record is dated in the future. */
     raft_index low = front + 1, high = applied.index;
     raft_index probe = low;
     while (low <= high) {
@@ -262,6 +267,7 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
         if (is_dated_old && plan->overdue_ms == 0)
             plan->overdue_ms = bounds->retention_cutoff_ms - record->deleted_at_ms;
 
+        /* The record is old, but the floors pass it only if no member needs it. */
         *ret_last_old = record->log_index;
         if (record->log_index <= last_unneeded) {
             plan->requested_floor_after = record->log_index;
@@ -269,8 +275,9 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
         }
     }
 
-    /* Old jobs move the floors too. Find the last one that no member needs, and that comes before every record that
-     * must stay. */
+    /* Jobs have rows of their own, which the loop has not seen. Raise the floor of requested deletes to the last old
+     * job that no member needs, and that comes before every record that must stay. The other floor must be at least as
+     * high. */
     raft_index last_old_job = 0;
     if (err == OK)
         err = msg_find_old_jobs(group->node->msg, group->slot, plan->requested_floor_before,
@@ -283,8 +290,9 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
     return err == OK ? iter_err : err;
 }
 
-/* Raises the plan's floor until at most delete_log_max_records records are above it, even if a member lacks the
- * records that this passes. `count` records are above the floor now. The floor of requested deletes stays as it is. */
+/* Step 2: raises the plan's floor until at most delete_log_max_records records (0: no limit) are above it, even past
+ * records that a member has not applied. `count` records are above plan->floor_before. The floor of requested deletes
+ * stays as it is. */
 static enum err raise_past_excess(struct group *group, const struct bounds *bounds, uint64_t count,
                                   struct collection_plan *plan)
 {
@@ -314,8 +322,8 @@ static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, 
     return msg_find_awaited(node->msg, &query, ret);
 }
 
-/* Lowers the plan's floor of requested deletes again, to below the first job or erasure that must stay for its
- * certificate. Records that entry in plan->awaited. */
+/* Step 3: lowers the plan's floor of requested deletes again, to below the first job or erasure that must stay for its
+ * certificate. Records that job or erasure in plan->awaited, whose index stays 0 if there is none. */
 static enum err keep_awaited(struct group *group, const struct bounds *bounds, bool force, struct collection_plan *plan)
 {
     struct node *node = group->node;
@@ -441,7 +449,7 @@ static void record_delay(struct group *group, const struct collection_plan *plan
         owed->blocked_by = "replica_behind";
     } else if (plan->awaited.is_proven || plan->waits_for_other_slots) {
         /* The records are kept on purpose: a client may still fetch a certificate, or another slot awaits a job. This
-         * slot is not late, so only note the time. */
+         * slot is not late. Remember the time, so that a later call does not count this wait as a delay (next case). */
         upkeep->kept_ms = group->node->now_ms;
     } else {
         /* Nothing blocks the removal, which the metrics show as "running". If the records were kept on purpose until
@@ -486,8 +494,11 @@ static enum err propose_floors(struct group *group, const struct collection_plan
     return OK;
 }
 
-/* Runs on another thread before make_plan. Makes the same reads and discards the results, so that make_plan finds the
- * rows in the cache. It covers steps 1 and 3. `front` is the front as far as it is known, or 0. */
+/* The prefetch for make_plan: makes the reads of steps 1 and 3 and discards the results, so that make_plan finds the
+ * rows in the cache. `front` is the front as far as it is known, or 0.
+ *
+ * It may run on another thread, and so cannot use the group's state. It passes UINT64_MAX (no limit) for make_plan's
+ * upper limits; reading too much is harmless. */
 static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
 {
     struct msg_slot_state state;
@@ -578,7 +589,8 @@ void delete_log_collect(struct group *group, struct node_call *call)
         return;
     }
 
-    /* The call's result for the operator. delivered.c raises floor_after when the command is applied. */
+    /* Prepare the result for the operator; the call owns it. For now it says that the floor has not moved. If a command
+     * is proposed below, delivered.c sets floor_after when that command is applied. */
     struct node_admin *admin = alloc_zero(sizeof(*admin));
     call->admin = admin;
     admin->floor_before = admin->floor_after = plan.floor_before;

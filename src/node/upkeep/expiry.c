@@ -80,7 +80,7 @@ struct schedule {
     struct channel scan_after; /* the running scan continues after this channel; its id is owned */
 
     struct raft_pos proposed; /* log position of the last proposed command */
-    /* Both monotonic. proposed_ms: when the last command was proposed. paused_until_ms: no step begins before this time. */
+    /* Both monotonic. proposed_ms: when the last command was proposed. paused_until_ms: no step begins before it. */
     uint64_t proposed_ms, paused_until_ms;
     /* why ("damaged" or "undecided") and since when expiry is blocked, for the report of overdue work */
     struct owed blocked;
@@ -90,7 +90,7 @@ struct schedule {
 struct expiry {
     struct schedule *slots;        /* owned */
     uint64_t cluster_ms;           /* cluster time of this turn of the loop */
-    slot_id current_slot;          /* the slot that ran the last step */
+    slot_id current_slot;          /* the slot that was last offered a step */
     bool may_have_work;            /* a slot may have something to do now */
     uint32_t proposals_since_wait; /* commands proposed since expiry last waited for its commands to be applied */
 
@@ -148,8 +148,9 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
     struct scheduled_channel *item = map_find(schedule->items, key);
     uint64_t due_ms = MAX(due->due_ms, earliest_ms);
 
-    /* ttl_from_ms tells the next check where to begin: no message of the channel expires earlier by its ttl. So keep
-     * the lower value. A new item has 0, which means from the beginning. */
+    /* The channel's next check searches for expired ttls from the time ttl_from_ms on. Keep the earlier of the two
+     * values, so that the check misses none. An item that is created below has 0, so its first check searches all
+     * ttls. */
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
 
@@ -165,7 +166,7 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
         map_put(schedule->items, key, item);
     }
 
-    if (item->is_in_heap && item->node.key <= due_ms)
+    if (item->is_in_heap && item->node.key <= due_ms) /* the heap key is the due time */
         return;
     remove_from_heap(schedule, item);
     item->is_in_heap = true;
@@ -196,8 +197,10 @@ static uint64_t first_due_ms(const struct schedule *schedule)
     return MIN(heap_first_ms(&schedule->due), MIN(schedule->unscheduled_due_ms, schedule->running_scan_due_ms));
 }
 
-/* Callback for msg_take_due: schedules a channel that an applied command has made due earlier. A slot without a
- * schedule (term 0) ignores that, because its first scan will find the channel. */
+/* Callback for msg_take_due: schedules a channel that an applied command has made due earlier. If the channel id is
+ * empty, the slot's retention rules have changed, and a scan is requested instead.
+ *
+ * Does nothing if the slot has no schedule (term 0), because a new schedule begins with a scan of all channels. */
 static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
 {
     struct expiry *expiry = arg;
@@ -206,8 +209,8 @@ static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
     if (schedule->term == 0)
         return;
 
-    /* The delay of MSG_AGAIN_MS keeps a busy channel from being checked more than once a second. An empty id means that
-     * the rules have changed. Any channel may then be due now, which starts a scan. */
+    /* The delay of MSG_AGAIN_MS keeps a busy channel from being checked more than once a second. Under new rules, any
+     * channel outside the schedule may be due now. Recording that makes begin_scan_if_due start a scan. */
     if (due->channel.id.len > 0)
         schedule_add(schedule, due, cluster_ms + MSG_AGAIN_MS, cluster_ms);
     else
@@ -252,8 +255,9 @@ static bool leads_healthy_slot(const struct group *group)
     return group->role == RAFT_LEADER && !group->is_undecided && !replica_is_halted(group);
 }
 
-/* Proposes a command. Returns false if it is refused. The slot then pauses briefly, so the rest of this step
- * proposes nothing. */
+/* Proposes a command of a step, and returns whether it was accepted. A refusal pauses the slot for REFUSAL_PAUSE_MS.
+ * During the pause this function returns false without trying, so the step's remaining commands are not proposed
+ * either. */
 static bool propose(struct group *group, const struct command *command)
 {
     struct schedule *schedule = schedule_of(group);
@@ -267,6 +271,7 @@ static bool propose(struct group *group, const struct command *command)
         return false;
     }
 
+    /* The slot's next step will wait until this position is applied (waits_for_apply). */
     schedule->proposed = pos;
     schedule->proposed_ms = node->now_ms;
     node->upkeep->expiry->proposals_since_wait++;
@@ -300,13 +305,15 @@ static void propose_and_reschedule(struct group *group, const struct msg_expired
             due.due_ms = cluster_ms + DAMAGE_RETRY_MS;
     }
 
-    /* If a command is refused, the channel keeps its old due time, and so is checked again at once. */
+    /* If a command is refused, the channel keeps its old due time, so that it is still due in the slot's next step. */
     for (uint32_t i = 0; i < checked->commands_count; i++)
         if (!propose(group, &checked->commands[i]))
             due.due_ms = old_due_ms;
 
-    /* schedule_add puts the channel back into the heap only if it is due within AHEAD_MS. */
-    schedule_add(schedule, &due, old_due_ms, cluster_ms);
+    /* When the step began, the channel's item left the heap but stayed in the map. Put it back into the heap if it is
+     * due within AHEAD_MS, and otherwise free it. A channel with work left has a due time in the past; it must not
+     * count as overdue from before old_due_ms. */
+    schedule_add(schedule, &due, /* earliest_ms */ old_due_ms, cluster_ms);
     free_item_if_unscheduled(schedule, due.channel);
 }
 
@@ -324,6 +331,7 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
         schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, rescan_ms + SCAN_EARLY_MS);
     }
 
+    /* Replace the scan's position. Copy the id, because *found is freed at the end of the step. */
     free((void *)schedule->scan_after.id.data);
     schedule->scan_after = (struct channel){0};
     if (resume_after_id.len > 0)
@@ -371,8 +379,9 @@ static void use_step_result(struct group *group)
         advance_scan(group, found, cluster_ms);
 }
 
-/* Returns whether the error of a step must stop the node. Damaged rows do not. An error other than a disk failure
- * counts only on a healthy leader: any other replica may have got a new copy of its rows while the step read them. */
+/* Returns whether the error of a step must stop the node. A disk failure always does, and damaged rows never do. Other
+ * errors do so only if this node is still the leader of a healthy slot. If it is not, the error can be harmless: its
+ * rows may have been replaced by a copy from another node while the step read them. */
 static bool is_fatal(const struct group *group, enum err err)
 {
     if (err == OK || err == ERR_CORRUPT)
@@ -397,7 +406,8 @@ static void step_done(struct node_background_job *job)
     } else if (expiry->err == OK) {
         use_step_result(group);
     } else {
-        /* Rows that every step needs are damaged. Begin again after a pause. */
+        /* ERR_CORRUPT: rows that every step needs, such as the retention rules, are damaged. The step's channels are no
+         * longer in the heap, so build a new schedule, after a pause. */
         report_damage(group);
         schedule_discard(schedule);
         schedule->paused_until_ms = node->now_ms + DAMAGE_RETRY_MS;
@@ -428,6 +438,7 @@ static void end_restore_wait(struct group *group)
     if (!group->awaits_expiry_after_restore)
         return;
 
+    /* An empty value clears the stored mark that the slot was restored. */
     group->awaits_expiry_after_restore = false;
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
 
@@ -462,8 +473,9 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
         channels[query->count++] = (struct msg_due){
             .channel = {.type = item->key[0], .id = id}, .due_ms = item->node.key, .ttl_from_ms = item->ttl_from_ms};
 
-        /* No ttl in the channel ends before ttl_from_ms, so the step searches from that time on. The step will return a
-         * later value, but schedule_add keeps the minimum of the old and the new one. So reset the old value now. */
+        /* ttl_from_ms is the time from which the step searches for expired ttls. The step returns a new value for the
+         * next search, and schedule_add then stores the minimum of that value and the item's. Set the item's to the
+         * maximum, or it could never advance. */
         item->ttl_from_ms = MSG_NEVER;
         remove_from_heap(schedule, item);
     }
@@ -503,6 +515,7 @@ static bool begin_step(struct group *group)
     if (!leads_healthy_slot(group) || node->now_ms < schedule->paused_until_ms || waits_for_apply(group))
         return false;
 
+    /* Build a new schedule if there is none, or if it dates from an earlier Raft term. */
     if (schedule->term != group->term)
         schedule_restart(schedule, group->term, cluster_ms);
     begin_scan_if_due(schedule, cluster_ms);
@@ -515,6 +528,8 @@ static bool begin_step(struct group *group)
     if (!is_scanning && heap_first_ms(&schedule->due) > cluster_ms)
         return false;
 
+    /* The step checks the due channels, and during a scan also the next few channels after scan_after. The query gets a
+     * copy of that id, because the schedule may be discarded while the step runs. */
     expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = cluster_ms, .scans = is_scanning};
     expiry->query.after =
         (struct channel){schedule->scan_after.type, arena_copy(&expiry->arena, schedule->scan_after.id)};
@@ -565,7 +580,8 @@ void expiry_turn(struct node *node)
     if (node->is_failed || node->has_begun_drain || !time_is_trusted(node))
         return;
 
-    /* After many proposals, wait up to a second for them to be applied. This limits the commands in flight. */
+    /* Limit the commands in flight: after many proposals, wait up to a second until the slot of the last step has
+     * applied its commands. They are the newest ones, so the other slots are not checked. */
     if (expiry->proposals_since_wait >= PROPOSALS_BEFORE_WAIT) {
         if (waits_for_recent_apply(&node->groups[expiry->current_slot]))
             return;
@@ -582,7 +598,7 @@ void expiry_turn(struct node *node)
             return;
         is_any_slot_waiting |= waits_for_recent_apply(group);
     }
-    expiry->may_have_work = is_any_slot_waiting; /* if false, expiry pauses until the next second */
+    expiry->may_have_work = is_any_slot_waiting; /* expiry_each_second sets it again */
 }
 
 /* Once a second: discards the schedules that this node can no longer carry out, notes what blocks expiry, and lets
@@ -600,9 +616,9 @@ void expiry_each_second(struct node *node)
         if (schedule->term != 0 && (!leads_healthy_slot(group) || schedule->term != group->term))
             discard_slot(expiry, i);
 
-        /* Record for the metrics why a leader cannot delete expired messages, or clear the reason (NULL). A step that
-         * meets damaged rows also sets a reason, and retries after DAMAGE_RETRY_MS. So clear it only when no step has met
-         * damage for twice that time. */
+        /* Record for the metrics why a leader cannot delete expired messages, or clear the reason (NULL). Even a
+         * healthy slot has the reason "damaged" after a step has met damaged rows (at damage_ms). Such rows are read
+         * again every DAMAGE_RETRY_MS, so the damage counts as gone if no step has met it for twice that time. */
         if (is_leader && !leads_healthy_slot(group))
             owed_set(&schedule->blocked, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGE_RETRY_MS)
@@ -630,8 +646,9 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     if (!time_is_trusted(node)) /* an alarm already reports this */
         return;
 
-    /* A new leader has no schedule until its first step, so no due times are known. The node runs one step at a time,
-     * so a step that hangs would hold up this slot unnoticed. Report the age of the running step as the delay. */
+    /* A new leader has no schedule until its first step, so no due times are known. That first step must wait for the
+     * running step, of whichever slot, because the node runs one at a time. So report how long that step has been
+     * running. */
     if (schedule->term != group->term) {
         if (expiry->is_step_running && leads_healthy_slot(group))
             overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)cluster_ms - (int64_t)expiry->query.now_ms,
