@@ -35,10 +35,11 @@ enum err blame(const struct restore_source *source, enum err err, struct why *wh
     return err;
 }
 
-void warn_of_slot(struct restore *restore, const struct restore_source *source, const char *effect, const char *cause)
+void warn_of_damaged_slot(struct restore *restore, const struct restore_source *source, const char *effect,
+                          const char *cause)
 {
     struct buf text = BUF_INIT;
-    ranges_add(&restore->warned_slots, restore->slot, restore->slot);
+    ranges_add(&restore->damaged_slots, restore->slot, restore->slot);
     buf_printf(&text, "'%s': slot %u %s: %s", source->name, restore->slot, effect, cause);
     if (restore->options.on_warning != NULL)
         restore->options.on_warning(buf_string(&text), restore->options.arg);
@@ -58,8 +59,8 @@ static enum err check_source_cluster(struct restore *restore, const struct resto
         return err;
 
     restore->clusters[source - restore->options.sources] = head->cluster; /* for warn_of_clusters */
-    if (restore->first_name == NULL) {
-        restore->first_name = source->name;
+    if (restore->first_source_name == NULL) {
+        restore->first_source_name = source->name;
         memcpy(plan->cluster_id, head->cluster_id, sizeof(plan->cluster_id));
         plan->cluster = head->cluster;
         plan->slot_count = head->slot_count;
@@ -69,7 +70,7 @@ static enum err check_source_cluster(struct restore *restore, const struct resto
     if (is_same && head->slot_count == plan->slot_count)
         return OK;
     return why_set(why, ERR_WRONG_IDENTITY, "it is from another cluster (%s) than '%s' (%s)",
-                   cluster_identity_text(&head->cluster).text, restore->first_name,
+                   cluster_identity_text(&head->cluster).text, restore->first_source_name,
                    cluster_identity_text(&plan->cluster).text);
 }
 
@@ -222,18 +223,18 @@ static enum err ignore_rows(void *restore, struct bytes rows, struct why *why)
 
 /* Notes that a replica of the current slot had Raft log entries up to `last`, which the restore cannot use. If an
  * older source then decides, the report lists the slot as outdated. */
-static void note_damaged(struct restore *restore, struct raft_pos last)
+static void raise_newest_damaged_pos(struct restore *restore, struct raft_pos last)
 {
-    if (pos_is_newer(last, restore->damaged[restore->slot]))
-        restore->damaged[restore->slot] = last;
+    if (pos_is_newer(last, restore->newest_damaged_pos[restore->slot]))
+        restore->newest_damaged_pos[restore->slot] = last;
 }
 
 /* Leaves out a damaged replica, with a warning. */
 static void skip_replica(struct restore *restore, const struct restore_source *source, struct raft_pos last,
                          const struct why *fault)
 {
-    warn_of_slot(restore, source, "is not used", fault->text);
-    note_damaged(restore, last);
+    warn_of_damaged_slot(restore, source, "is not used", fault->text);
+    raise_newest_damaged_pos(restore, last);
 }
 
 /* Sets restore->replicas[restore->slot] to the newest replica of that slot whose rows match their digest, if there
@@ -260,9 +261,9 @@ static enum err choose_replica(struct restore *restore, struct why *why)
         /* There is a gap between this replica's rows and its log. The rows remain a candidate, but the writes in the
          * log cannot be used. */
         if (replica->unusable_end.index > 0) {
-            warn_of_slot(restore, source, "lacks its last writes",
-                         "its disk has lost rows that its Raft log no longer has");
-            note_damaged(restore, replica->unusable_end);
+            warn_of_damaged_slot(restore, source, "lacks its last writes",
+                                 "its disk has lost rows that its Raft log no longer has");
+            raise_newest_damaged_pos(restore, replica->unusable_end);
         }
         if (replica->source != NULL) /* NULL: this directory does not have the slot */
             count++;
@@ -282,8 +283,8 @@ static enum err choose_replica(struct restore *restore, struct why *why)
         }
 
         if (replica->has_lost_log)
-            warn_of_slot(restore, replica->source, "lacks its last writes",
-                         "the end of its Raft log is damaged or missing");
+            warn_of_damaged_slot(restore, replica->source, "lacks its last writes",
+                                 "the end of its Raft log is damaged or missing");
         restore->replicas[restore->slot] = *replica;
         break;
     }
@@ -338,7 +339,7 @@ enum err restore_begin(const struct restore_options *options, struct restore **r
     enum err err = begin_sources(restore, why);
     if (err == OK) {
         restore->replicas = alloc_array(restore->plan.slot_count, sizeof(*restore->replicas));
-        restore->damaged = alloc_array(restore->plan.slot_count, sizeof(*restore->damaged));
+        restore->newest_damaged_pos = alloc_array(restore->plan.slot_count, sizeof(*restore->newest_damaged_pos));
     }
 
     /* Choose a replica for each slot. restore->slot starts at 0. */
@@ -366,9 +367,9 @@ void restore_free(struct restore *restore)
     for (uint32_t i = 0; i < restore->files_count; i++)
         backup_reader_free(restore->files[i].reader);
     ranges_done(&restore->plan.missing);
-    ranges_done(&restore->warned_slots);
+    ranges_done(&restore->damaged_slots);
     free(restore->replicas);
-    free(restore->damaged);
+    free(restore->newest_damaged_pos);
     free(restore);
 }
 
@@ -508,7 +509,7 @@ static bool deletes_any_of(const struct command *command, struct range seqs)
 /* Sets `expires` in the report for each channel in which retention (the limits on the age, number and size of messages)
  * would at once delete messages that the undo has brought back. It only computes the DELETE commands that retention
  * would make now, and applies none. */
-static enum err find_expiring(const struct fill *fill, struct why *why)
+static enum err mark_expiring_channels(const struct fill *fill, struct why *why)
 {
     struct restore_report *report = fill->report;
     uint32_t slot_count = fill->restore->plan.slot_count;
@@ -561,7 +562,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
 
     const struct restore_options *options = &restore->options;
     struct fill fill = {.restore = restore, .stores = stores, .target = target, .report = ret};
-    uint64_t *slots_known_ms = alloc_array(restore->plan.slot_count, sizeof(*slots_known_ms));
+    uint64_t *jobs_known_ms = alloc_array(restore->plan.slot_count, sizeof(*jobs_known_ms));
     enum err err = check_undo_slots(restore, why);
 
     /* Write the slots. fill_slot lowers ret->known_ms to the earliest known_ms of any slot, not counting empty and
@@ -569,7 +570,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     ret->known_ms = UINT64_MAX;
     restore->phase = RESTORE_WRITING;
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
-        err = fill_slot(&fill, &slots_known_ms[restore->slot], why);
+        err = fill_slot(&fill, &jobs_known_ms[restore->slot], why);
 
         /* The operator may have asked for a legal hold, which protects messages from deletion. Slot 0 has the
          * existing holds. Check now that the new one can be added, instead of failing after all slots are written. */
@@ -582,12 +583,12 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     /* Each slot has its own copy of what concerns the whole cluster: delete jobs, blocked users and retention rules. A
      * slot from an older source may lack the latest of these. msg_spread brings all slots up to date. */
     if (err == OK)
-        err = msg_spread(stores->result, slots_known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
+        err = msg_spread(stores->result, jobs_known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 
     /* If an undo has brought messages back ("returned" them), report the channels in which they would expire at once.
      * Then show the report to the caller, who can stop the restore by returning an error. */
     if (err == OK && ret->returned_to_count > 0)
-        err = find_expiring(&fill, why);
+        err = mark_expiring_channels(&fill, why);
     if (err == OK && options->on_report != NULL)
         err = options->on_report(ret, options->arg, why);
     if (err == OK && options->undo != NULL && ret->returned == 0)
@@ -599,11 +600,11 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     if (err == OK)
         err = store_flush(stores->result, why);
     if (err == OK)
-        err = purge_and_wait(stores->result, &fill.discarded, why);
+        err = purge_and_wait(stores->result, &fill.slots_to_purge, why);
     if (err == OK)
         err = check_slots(restore, stores->result, why);
 
-    store_purge_done(&fill.discarded);
-    free(slots_known_ms);
+    store_purge_done(&fill.slots_to_purge);
+    free(jobs_known_ms);
     return err;
 }

@@ -20,14 +20,15 @@ struct file {
 struct restore {
     struct restore_options options;
     struct restore_plan plan;
-    struct ranges warned_slots; /* owned; the slots that are damaged in at least one source */
-    const char *first_name;     /* name of the first source, which determines the plan's cluster */
+    struct ranges damaged_slots;   /* owned; the slots that are damaged in at least one source */
+    const char *first_source_name; /* name of the first source, which determines the plan's cluster */
     struct cluster_identity clusters[RESTORE_SOURCES_MAX]; /* of each source */
     struct file files[RESTORE_SOURCES_MAX];
     uint32_t files_count;
     bool has_full_backup;
     struct replica *replicas; /* owned; for each slot, the newest usable replica in the data directories */
-    struct raft_pos *damaged; /* owned; for each slot, the last entry of the newest damaged replica; index 0: none */
+    /* Owned; for each slot, the last entry of the newest damaged replica; index 0: none. */
+    struct raft_pos *newest_damaged_pos;
     enum restore_phase phase;
     uint32_t slot; /* the current slot: the one being read, written or checked */
 };
@@ -38,7 +39,7 @@ struct fill {
     const struct restore_stores *stores;
     const struct restore_target *target;
     struct restore_report *report;
-    struct store_purge discarded; /* slots whose rows were written and then discarded; purged at the end */
+    struct store_purge slots_to_purge; /* slots whose rows were written and then discarded; purged at the end */
 };
 
 /* Whether an error of a file's frames or rows concerns only the slot in which it was found. */
@@ -53,14 +54,15 @@ MUST_USE enum err report_progress(const struct restore *restore, struct why *why
 /* Adds the name of the source to an error that comes from its data, and returns err. */
 enum err blame(const struct restore_source *source, enum err err, struct why *why);
 /* Reports a warning about the current slot of a source, as "'SOURCE': slot N EFFECT: CAUSE". */
-void warn_of_slot(struct restore *restore, const struct restore_source *source, const char *effect, const char *cause);
+void warn_of_damaged_slot(struct restore *restore, const struct restore_source *source, const char *effect,
+                          const char *cause);
 
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
 /* Builds the slot fill->restore->slot in the new store from its sources, and adds the result to the report. Sets
- * *ret_known_ms to the time from which on the slot may have missed delete jobs, or to 0 if it has no source. The caller
+ * *ret_jobs_known_ms to the time from which on the slot may have missed delete jobs, or to 0 if it has no source. The caller
  * needs that time to begin the missed jobs in the slot (msg_spread). A delete job must run in all slots, but may have
  * begun between the backups of two of them.
  * Errors: as restore_fill */
-MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why);
+MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *why);
 
 #endif

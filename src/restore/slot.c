@@ -26,17 +26,17 @@ struct slot_fill {
     struct fill *fill;
     struct restore *restore;
     uint32_t slot;
-    struct msg_merge *merge;       /* owned */
-    const struct replica *replica; /* NULL: there is none, or it was read */
-    struct raft_pos replica_end;   /* the entry up to which its log is applied */
-    bool is_decided;               /* the deciding source has been found */
-    struct version decided;        /* of the deciding source; accept_source can raise its known_ms */
-    bool needs_comparison;         /* a directory has decided, and no file has been compared with it yet */
-    struct version unusable;       /* the newest of the damaged sources of the slot, as far as that is known */
+    struct msg_merge *merge;              /* owned */
+    const struct replica *unread_replica; /* NULL: there is none, or it was read */
+    struct raft_pos replica_end;          /* the entry up to which its log is applied */
+    bool has_deciding_source;
+    struct version deciding;       /* of the deciding source; accept_source can raise its known_ms */
+    bool must_merge_next_file;     /* a directory has decided, and no file has been compared with it yet */
+    struct version newest_damaged; /* of the newest damaged source, as far as that is known */
     struct raft_pos highest;       /* the highest term and the highest index of all sources */
     /* The position and the `since` of the last file whose rows went into the merge without damage; index 0: none. */
-    struct raft_pos intact;
-    uint64_t intact_since;
+    struct raft_pos last_merged_pos;
+    uint64_t last_merged_since;
 };
 
 /* Returns how recent a file is for the slot at which its reader stands. */
@@ -61,11 +61,11 @@ static void accept_source(struct slot_fill *slot, struct version version)
     /* The new log must begin above every source. */
     assert(version.pos.index <= slot->highest.index);
 
-    if (!slot->is_decided)
-        slot->decided = version;
-    else if (!pos_is_newer(version.pos, slot->decided.pos))
-        slot->decided.known_ms = MAX(slot->decided.known_ms, version.known_ms);
-    slot->is_decided = true;
+    if (!slot->has_deciding_source)
+        slot->deciding = version;
+    else if (!pos_is_newer(version.pos, slot->deciding.pos))
+        slot->deciding.known_ms = MAX(slot->deciding.known_ms, version.known_ms);
+    slot->has_deciding_source = true;
 }
 
 /* ---- the merge ------------------------------------------------------------------------------------- */
@@ -112,11 +112,11 @@ static void on_kept(const struct msg_kept *kept, void *arg)
     copy->job = arena_copy(&report->arena, kept->job);
 
     /* These three reasons mean that the sources lack something: the messages, records of old deletes, or the text of
-     * the last edit. If a source of this slot was damaged (warned_slots), an intact copy might have supplied it. So
+     * the last edit. If a source of this slot was damaged, an intact copy might have supplied it. So
      * report the slot as only partly undone. */
     bool lacks_source =
         kept->reason == MSG_KEPT_NO_SOURCE || kept->reason == MSG_KEPT_SHORT_LOG || kept->reason == MSG_KEPT_EDITED;
-    if (lacks_source && ranges_has(&slot->restore->warned_slots, slot->slot))
+    if (lacks_source && ranges_has(&slot->restore->damaged_slots, slot->slot))
         ranges_add(&report->partly_undone, slot->slot, slot->slot);
 }
 
@@ -136,7 +136,7 @@ static void begin_merge(struct slot_fill *slot)
  * decide has turned out to be unusable, after some of its rows may have been written. */
 static enum err restart_merge(struct slot_fill *slot, struct why *why)
 {
-    assert(!slot->is_decided); /* otherwise good rows would be lost: a file is read only once */
+    assert(!slot->has_deciding_source); /* otherwise good rows would be lost: a file is read only once */
     struct store *store = slot->fill->stores->result;
     struct store_batch *batch = store_batch_new(store);
     store_remove_slot_state(batch, slot->slot);
@@ -145,7 +145,7 @@ static enum err restart_merge(struct slot_fill *slot, struct why *why)
 
     /* The removed rows may include messages that were deleted later, so their bytes must be purged from the files
      * too. */
-    store_purge_add_slot(&slot->fill->discarded, slot->slot);
+    store_purge_add_slot(&slot->fill->slots_to_purge, slot->slot);
 
     msg_merge_free(slot->merge);
     begin_merge(slot);
@@ -175,18 +175,18 @@ static enum err blame_if_source_fault(const struct restore_source *source, enum 
  * if the merge lacks nothing. */
 static enum err read_replica(struct slot_fill *slot, struct why *why)
 {
-    const struct replica *replica = slot->replica;
+    const struct replica *replica = slot->unread_replica;
     struct raft_pos end = slot->replica_end;
     struct backup_counts counts;
     assert(replica->slot == slot->slot);
     assert(end.index >= replica->committed.index); /* no acknowledged write is left out */
 
-    slot->replica = NULL; /* marks it as read */
+    slot->unread_replica = NULL;
 
     /* If no source has decided yet, accept_source makes this replica decide. But its node may have been run on its own,
      * outside the cluster. It can then seem newest, and yet have messages that the cluster has deleted. So have the
      * next file read in any case: the merge learns of such deletes from it. */
-    slot->needs_comparison = !slot->is_decided;
+    slot->must_merge_next_file = !slot->has_deciding_source;
     accept_source(slot, (struct version){end, replica->known_ms});
     if (!msg_merge_needs_source(slot->merge))
         return OK;
@@ -206,17 +206,17 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
 struct slot_attempt {
     struct version version; /* this and `since` are from its BEGIN frame */
     uint64_t since;
-    bool is_wanted; /* the merge gets its rows */
-    bool is_whole;  /* with an END frame, which had `counts` */
-    struct backup_counts counts;
-    bool has_wrong_rows; /* the frames were intact, but their rows were not */
-    bool is_interrupted; /* the slot begins again after it */
-    bool can_decide;     /* it is not interrupted, and has given its whole catalog to the merge */
+    bool feeds_merge; /* false: its rows are skipped */
+    bool has_end_frame;
+    struct backup_counts counts; /* from the END frame */
+    bool has_damaged_rows;       /* the frames were intact, but their rows were not */
+    bool is_interrupted;         /* the slot begins again after it */
+    bool can_decide;             /* it is not interrupted, and has given its whole catalog to the merge */
 };
 
 /* Passes the rows of a frame to the merge. Damage in them is no error: it is noted in `attempt` and file->damage. */
-static enum err take_rows(struct slot_fill *slot, struct file *file, const struct backup_frame *frame,
-                          struct slot_attempt *attempt, struct why *why)
+static enum err merge_frame_rows(struct slot_fill *slot, struct file *file, const struct backup_frame *frame,
+                                 struct slot_attempt *attempt, struct why *why)
 {
     struct bytes rows;
     enum err err = backup_rows(file->reader, frame, &rows, why);
@@ -225,13 +225,13 @@ static enum err take_rows(struct slot_fill *slot, struct file *file, const struc
     if (!is_damage(err))
         return err;
 
-    attempt->has_wrong_rows = true;
+    attempt->has_damaged_rows = true;
     file->damage = *why;
     return OK;
 }
 
 /* Reads the frames of an attempt, up to and including the next valid BEGIN frame, or to the end of the file. Passes
- * their rows to the merge if attempt->is_wanted is set, and notes in `attempt` how they have ended. */
+ * their rows to the merge if attempt->feeds_merge is set, and notes in `attempt` how they have ended. */
 static enum err read_frames(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     struct backup_frame frame;
@@ -240,13 +240,13 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, struct sl
         if (frame.kind != BACKUP_ROWS && frame.kind != BACKUP_END)
             return OK; /* the next BEGIN frame, or the end of the file */
 
-        attempt->is_whole = frame.kind == BACKUP_END;
+        attempt->has_end_frame = frame.kind == BACKUP_END;
         attempt->counts = frame.counts; /* those of the END frame remain */
-        bool takes_rows = frame.kind == BACKUP_ROWS && attempt->is_wanted && !attempt->has_wrong_rows;
-        if (takes_rows)
-            err = take_rows(slot, file, &frame, attempt, why);
+        bool merges_rows = frame.kind == BACKUP_ROWS && attempt->feeds_merge && !attempt->has_damaged_rows;
+        if (merges_rows)
+            err = merge_frame_rows(slot, file, &frame, attempt, why);
         else
-            err = report_progress(slot->restore, why); /* take_rows reports its own */
+            err = report_progress(slot->restore, why); /* merge_frame_rows reports its own */
         if (err != OK)
             return err;
     }
@@ -260,33 +260,34 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, struct sl
 
 /* Tells the merge that the file's rows have ended, and lets it check them against the counts of the END frame if
  * there is one. Damage is no error: it is noted in `attempt` and file->damage. */
-static enum err end_attempt(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
+static enum err end_merge_source(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt,
+                                 struct why *why)
 {
-    bool has_counts = attempt->is_whole && !attempt->has_wrong_rows;
+    bool has_counts = attempt->has_end_frame && !attempt->has_damaged_rows;
     enum err err = msg_merge_end_source(slot->merge, has_counts ? &attempt->counts : NULL, why);
     if (!is_damage(err))
         return err;
 
-    attempt->has_wrong_rows = true;
+    attempt->has_damaged_rows = true;
     file->damage = *why;
     return OK;
 }
 
 /* Returns whether this file can be skipped, because the merge already has all its messages that still exist. That is
- * so if the last file merged without damage is at least as new, and reaches at least as far back. slot->intact is the
+ * so if the last file merged without damage is at least as new, and reaches at least as far back. slot->last_merged_pos is the
  * log position of that file; index 0: there is none.
  *
  * For example, the newest differential backup supersedes the earlier ones with the same `since`. An undo skips none,
  * because it needs the messages that were deleted between them. */
 static bool is_superseded(const struct slot_fill *slot, const struct file *file)
 {
-    if (slot->restore->options.undo != NULL || slot->intact.index == 0)
+    if (slot->restore->options.undo != NULL || slot->last_merged_pos.index == 0)
         return false;
-    if (pos_is_newer(version_of(file).pos, slot->intact))
+    if (pos_is_newer(version_of(file).pos, slot->last_merged_pos))
         return false;
 
     /* A file with a lower `since` reaches further back than the one in the merge. */
-    return file->state->head.since >= slot->intact_since;
+    return file->state->head.since >= slot->last_merged_since;
 }
 
 /* Returns whether the merge is to get the rows of a file. There are three reasons:
@@ -296,11 +297,11 @@ static bool is_superseded(const struct slot_fill *slot, const struct file *file)
 static bool wants_rows(const struct slot_fill *slot, const struct file *file)
 {
     bool may_supply = msg_merge_needs_source(slot->merge) && !is_superseded(slot, file);
-    bool is_ahead = pos_is_newer(version_of(file).pos, slot->decided.pos);
-    return may_supply || slot->needs_comparison || is_ahead;
+    bool is_ahead = pos_is_newer(version_of(file).pos, slot->deciding.pos);
+    return may_supply || slot->must_merge_next_file || is_ahead;
 }
 
-/* Reads the frames of one attempt: into the merge if attempt->is_wanted is set, and otherwise only to get past them. */
+/* Reads the frames of one attempt: into the merge if attempt->feeds_merge is set, and otherwise only to get past them. */
 static enum err read_attempt_rows(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt,
                                   struct why *why)
 {
@@ -312,7 +313,7 @@ static enum err read_attempt_rows(struct slot_fill *slot, struct file *file, str
     /* If the merge does not need the rows, seeking past them saves time, but hides damage in them. So seek only in a
      * file that the restore has found in a folder (found_path is set). A file that the operator has named is read
      * completely. */
-    if (attempt->is_wanted)
+    if (attempt->feeds_merge)
         msg_merge_begin_source(slot->merge, backup_scope_of(head));
     else if (file->source->found_path != NULL)
         backup_skip_rows(file->reader, file->source->fd);
@@ -326,31 +327,31 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
                                          const struct slot_attempt *attempt, struct why *why)
 {
     /* Warn of damage. An interrupted download is not damage, because the file has another attempt after it. */
-    bool is_intact = attempt->is_whole && !attempt->has_wrong_rows;
+    bool is_intact = attempt->has_end_frame && !attempt->has_damaged_rows;
     if (!is_intact && !attempt->is_interrupted)
-        warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
+        warn_of_damaged_slot(slot->restore, file->source, "is damaged", file->damage.text);
 
     /* Remember what the merge has got in full, so that is_superseded can skip the older files that add nothing. */
-    if (attempt->is_wanted && is_intact) {
-        slot->intact = attempt->version.pos;
-        slot->intact_since = attempt->since; /* not 0 for a differential backup */
+    if (attempt->feeds_merge && is_intact) {
+        slot->last_merged_pos = attempt->version.pos;
+        slot->last_merged_since = attempt->since; /* not 0 for a differential backup */
     }
 
-    bool is_usable = is_intact || (attempt->can_decide && !attempt->has_wrong_rows);
-    assert(attempt->is_wanted || slot->is_decided); /* no rows are skipped until a source has decided */
+    bool is_usable = is_intact || (attempt->can_decide && !attempt->has_damaged_rows);
+    assert(attempt->feeds_merge || slot->has_deciding_source); /* no rows are skipped until a source has decided */
     if (is_usable) {
-        slot->needs_comparison = false; /* read_replica may have asked for one usable file to be read; this is it */
+        slot->must_merge_next_file = false; /* read_replica may have asked for one usable file to be read; this is it */
         accept_source(slot, attempt->version);
         return OK;
     }
 
     /* Remember the newest damaged source, so that the report can say if the restored slot is older. */
-    if (!attempt->is_interrupted && pos_is_newer(attempt->version.pos, slot->unusable.pos))
-        slot->unusable.pos = attempt->version.pos;
+    if (!attempt->is_interrupted && pos_is_newer(attempt->version.pos, slot->newest_damaged.pos))
+        slot->newest_damaged.pos = attempt->version.pos;
 
     /* If no source has decided yet, the merge has taken the rejected attempt for the deciding one. Start over, so that
      * the next source decides. */
-    return slot->is_decided ? OK : restart_merge(slot, why);
+    return slot->has_deciding_source ? OK : restart_merge(slot, why);
 }
 
 /* Returns whether the next frames of a file belong to this slot. Slots count from 0, so the number of slots that the
@@ -368,7 +369,7 @@ static enum err read_next_attempt(struct slot_fill *slot, struct file *file, str
 
     /* file->state->head holds the attempt's BEGIN frame. Copy from it now, because read_attempt_rows overwrites it. */
     struct slot_attempt attempt = {
-        .version = version_of(file), .since = file->state->head.since, .is_wanted = wants_rows(slot, file)};
+        .version = version_of(file), .since = file->state->head.since, .feeds_merge = wants_rows(slot, file)};
     raise_highest_pos(slot, attempt.version.pos);
 
     enum err err = read_attempt_rows(slot, file, &attempt, why);
@@ -380,14 +381,14 @@ static enum err read_next_attempt(struct slot_fill *slot, struct file *file, str
 
     /* To decide which messages exist, an attempt must be the file's last, and the merge must have got its whole
      * catalog. The messages after the catalog may be cut off. */
-    bool has_catalog = attempt.is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
+    bool has_catalog = attempt.feeds_merge && (attempt.has_end_frame || msg_merge_has_catalog(slot->merge));
     attempt.can_decide = has_catalog && !attempt.is_interrupted;
 
     /* Tell the merge that this source has ended. Skip that if no source has decided yet and this one cannot either:
      * accept_or_reject_attempt will then discard the merge and begin a new one. */
-    bool keeps_merge = slot->is_decided || attempt.can_decide;
-    if (attempt.is_wanted && keeps_merge)
-        err = end_attempt(slot, file, &attempt, why);
+    bool keeps_merge = slot->has_deciding_source || attempt.can_decide;
+    if (attempt.feeds_merge && keeps_merge)
+        err = end_merge_source(slot, file, &attempt, why);
     if (err != OK)
         return err;
     return accept_or_reject_attempt(slot, file, &attempt, why);
@@ -405,7 +406,7 @@ static bool comes_before(const struct file *a, const struct file *b)
 }
 
 /* Returns the file to read next: the newest of those that have unread frames of the slot, or NULL. */
-static struct file *next_file(const struct slot_fill *slot)
+static struct file *newest_unread_file(const struct slot_fill *slot)
 {
     struct restore *restore = slot->restore;
     struct file *ret = NULL;
@@ -421,14 +422,14 @@ static struct file *next_file(const struct slot_fill *slot)
  *
  * The report must say if such a file was newer than the restored slot. The slot's log position was in the damaged
  * frame, so note the time in the last intact BEGIN frame that was read instead. */
-static void note_skipped_files(struct slot_fill *slot)
+static void warn_of_damaged_begin_frames(struct slot_fill *slot)
 {
     struct restore *restore = slot->restore;
     for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++) {
         if (file->state->slots_done <= slot->slot)
             continue;
-        warn_of_slot(restore, file->source, "is damaged", file->damage.text);
-        slot->unusable.known_ms = MAX(slot->unusable.known_ms, file->state->head.known_ms);
+        warn_of_damaged_slot(restore, file->source, "is damaged", file->damage.text);
+        slot->newest_damaged.known_ms = MAX(slot->newest_damaged.known_ms, file->state->head.known_ms);
     }
 }
 
@@ -449,26 +450,26 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     enum err err = OK;
 
     if (replica->source != NULL) {
-        slot->replica = replica;
+        slot->unread_replica = replica;
 
         /* The newest file shows whether a later leader may have replaced the replica's uncommitted entries. */
-        slot->replica_end = usable_log_end(replica, next_file(slot));
+        slot->replica_end = usable_log_end(replica, newest_unread_file(slot));
         raise_highest_pos(slot, replica->last);
     }
 
     /* Note the sources that are already known to be damaged, so that the report can tell whether one of them was the
      * newest. */
-    slot->unusable.pos = slot->restore->damaged[slot->slot];
-    note_skipped_files(slot);
+    slot->newest_damaged.pos = slot->restore->newest_damaged_pos[slot->slot];
+    warn_of_damaged_begin_frames(slot);
 
-    /* next_file returns the newest unread file. Read the replica first if it is newer than that file. read_replica sets
-     * slot->replica to NULL, so the replica is read only once. */
+    /* newest_unread_file returns the newest unread file. Read the replica first if it is newer than that file. read_replica sets
+     * slot->unread_replica to NULL, so the replica is read only once. */
     while (err == OK) {
-        struct file *file = next_file(slot);
+        struct file *file = newest_unread_file(slot);
         if (file == NULL)
             break;
 
-        bool is_replica_next = slot->replica != NULL && pos_is_newer(slot->replica_end, version_of(file).pos);
+        bool is_replica_next = slot->unread_replica != NULL && pos_is_newer(slot->replica_end, version_of(file).pos);
         if (is_replica_next)
             err = read_replica(slot, why);
         else
@@ -476,7 +477,7 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     }
 
     /* The replica is still unread if it is the oldest source, or the only one. */
-    if (err == OK && slot->replica != NULL)
+    if (err == OK && slot->unread_replica != NULL)
         err = read_replica(slot, why);
     return err;
 }
@@ -484,14 +485,14 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
 /* Adds the result of a slot to the report: its counts, its losses, and the time up to which it is complete. */
 static void report_slot(const struct slot_fill *slot, const struct msg_merge_result *result)
 {
-    assert(slot->replica == NULL);   /* the replica, if any, has been read */
-    assert(next_file(slot) == NULL); /* and so have all files */
-    assert(slot->is_decided || result->messages == 0);
+    assert(slot->unread_replica == NULL);     /* the replica, if any, has been read */
+    assert(newest_unread_file(slot) == NULL); /* and so have all files */
+    assert(slot->has_deciding_source || result->messages == 0);
 
     struct restore_report *report = slot->fill->report;
 
     /* The slot has all writes before known_ms. That is at least the time at which the old cluster was created. */
-    uint64_t known_ms = MAX(slot->decided.known_ms, slot->restore->plan.cluster.began_ms);
+    uint64_t known_ms = MAX(slot->deciding.known_ms, slot->restore->plan.cluster.began_ms);
     report->messages += result->messages;
     report->channels += result->channels;
     report->undone += result->undone;     /* messages whose delete was to be undone */
@@ -502,8 +503,9 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     /* Normally the slot counts for report->known_ms, the time up to which the whole restore is complete. Two kinds of
      * slots are listed separately instead. An empty slot had no usable source. An outdated slot was restored from an
      * older source, because a newer one, by log position or by time, was damaged. */
-    bool was_newest_damaged = pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms;
-    if (!slot->is_decided) {
+    bool was_newest_damaged =
+        pos_is_newer(slot->newest_damaged.pos, slot->deciding.pos) || slot->newest_damaged.known_ms > known_ms;
+    if (!slot->has_deciding_source) {
         ranges_add(&report->empty_slots, slot->slot, slot->slot);
     } else if (was_newest_damaged) {
         if (report->outdated_count == report->outdated_capacity)
@@ -526,10 +528,10 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
  * time. */
 static uint64_t time_for_missed_jobs(const struct slot_fill *slot, const struct msg_merge_result *result)
 {
-    return slot->decided.known_ms + (result->lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
+    return slot->deciding.known_ms + (result->lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
 }
 
-enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
+enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *why)
 {
     struct slot_fill slot = {.fill = fill, .restore = fill->restore, .slot = fill->restore->slot};
     struct msg_merge_result result = {0};
@@ -539,19 +541,20 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
 
     /* A message id contains the log index of its message, and the old cluster may have gone on after the sources were
      * made. So the new Raft log begins far above all of them, and no id is used twice. */
-    const struct raft_pos next = {.term = slot.highest.term + 1, .index = slot.highest.index + RESTORE_INDEX_GAP};
+    const struct raft_pos new_log_base = {.term = slot.highest.term + 1,
+                                          .index = slot.highest.index + RESTORE_INDEX_GAP};
     if (err == OK && slot.highest.index > BACKUP_INDEX_MAX)
         err = why_set(why, ERR_CONFLICT, "slot %u has no log indexes left", slot.slot);
     if (err == OK)
-        err = msg_merge_end(slot.merge, next, &result, why);
+        err = msg_merge_end(slot.merge, new_log_base, &result, why);
     msg_merge_free(slot.merge);
     if (err != OK)
         return err;
 
     if (result.needs_purge) /* the merge has removed rows again, whose bytes must leave the files */
-        store_purge_add_slot(&fill->discarded, slot.slot);
+        store_purge_add_slot(&fill->slots_to_purge, slot.slot);
     report_slot(&slot, &result);
 
-    *ret_known_ms = time_for_missed_jobs(&slot, &result);
+    *ret_jobs_known_ms = time_for_missed_jobs(&slot, &result);
     return OK;
 }
