@@ -100,9 +100,9 @@ static enum err begin_file(struct restore *restore, const struct restore_source 
     return err == OK ? check_source_cluster(restore, source, &file->state->head, why) : err;
 }
 
-/* Reads the cluster's feature level, the version of the formats that it may use, from the member table of a data
- * directory. A cluster that never changed its table has none stored; *ret then stays as it is. `value` provides the
- * memory for the read. */
+/* Reads the cluster's feature level (the version of the formats that it may use) from a data directory. The level is a
+ * field of the member table, the list of the cluster's nodes. If that table was never changed, it is not stored, and
+ * *ret is left unchanged. `value` provides the memory for the read. */
 static enum err read_feature_level(struct store *store, struct store_value *value, uint32_t *ret, struct why *why)
 {
     struct bytes bytes = BYTES_NONE;
@@ -176,8 +176,9 @@ static void warn_of_clusters(const struct restore *restore)
     }
 }
 
-/* Begins to read each source, and checks its cluster. After a source of another cluster it continues, so that the
- * warnings can list the clusters of all sources, and then returns the last such error. */
+/* Begins to read each source, and checks that all are from one cluster. Most errors end the loop at once.
+ * ERR_WRONG_IDENTITY does not, so that the warnings can list the clusters of all sources; the last such error is
+ * returned. */
 static enum err begin_sources(struct restore *restore, struct why *why)
 {
     enum err ret = OK;
@@ -453,8 +454,10 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
 
     /* Slot 0 has the rows about the whole cluster:
      * - CLUSTER is the identity of the new cluster.
-     * - PREDECESSOR is the identity of the old one. A node with this row adds the other nodes as they appear.
-     * - UNUSED says that the new cluster is not in use yet. The node then exits if it finds the old one running. */
+     * - PREDECESSOR is the identity of the old one. While this row exists, the node makes the other configured nodes
+     *   members of the new cluster when they start.
+     * - UNUSED is a flag ("1"): the new cluster is not in use yet. While it is set, the node exits if it finds the old
+     *   cluster running. */
     const struct cluster_identity identity = cluster_identity_after(&restore->plan.cluster, &target->cluster);
     cluster_identity_encode_row(&new_identity, &identity, &no_members);
     cluster_identity_encode_row(&old_identity, &restore->plan.cluster, &no_members);
@@ -468,7 +471,7 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
-        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has advanced each slot's index by this gap */
+        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has skipped these, to reuse no message id */
         store_reset_log(batch, slot, applied.index, applied.term);
         store_put_hard_state(batch, slot, &(struct raftlog_state){.term = applied.term, .commit = applied.index});
         store_put_config(batch, slot, applied.index, applied.term, buf_bytes(&config));
@@ -540,9 +543,9 @@ static enum err mark_expiring_channels(const struct fill *fill, struct why *why)
 
 /* ---- all slots ------------------------------------------------------------------------------------- */
 
-/* Returns the time up to which the report calls the restore complete, if every slot is empty or outdated. Normally such
- * slots do not count for that time. Here it is the earliest time of the outdated slots, or the beginning of the old
- * cluster if all slots are empty. */
+/* Returns a fallback for report->known_ms. That time is normally the earliest known_ms of the slots that are neither
+ * empty nor outdated. If there is no such slot, it is the earliest known_ms of the outdated slots, or, if all slots are
+ * empty, the time at which the old cluster was created. */
 static uint64_t known_ms_of_outdated_slots(const struct restore *restore, const struct restore_report *report)
 {
     if (report->outdated_count == 0)

@@ -53,15 +53,17 @@ static inline bool is_damage(enum err err)
 MUST_USE enum err report_progress(const struct restore *restore, struct why *why);
 /* Adds the name of the source to an error that comes from its data, and returns err. */
 enum err blame(const struct restore_source *source, enum err err, struct why *why);
-/* Reports a warning about the current slot of a source, as "'SOURCE': slot N EFFECT: CAUSE". */
+/* Reports a warning about the current slot of a source, as "'SOURCE': slot N EFFECT: CAUSE", and adds the slot
+ * to restore->damaged_slots. */
 void warn_of_damaged_slot(struct restore *restore, const struct restore_source *source, const char *effect,
                           const char *cause);
 
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
-/* Builds the slot fill->restore->slot in the new store from its sources, and adds the result to the report. Sets
- * *ret_jobs_known_ms to the time from which on the slot may have missed delete jobs, or to 0 if it has no source. The caller
- * needs that time to begin the missed jobs in the slot (msg_spread). A delete job must run in all slots, but may have
- * begun between the backups of two of them.
+/* Builds the slot fill->restore->slot in the new store from its sources, and adds the result to the report.
+ *
+ * A delete job must run in all slots, but this slot may have been backed up before the job began. *ret_jobs_known_ms
+ * gets the time up to which the slot is taken to know of all jobs, or 0 if it has no source. The caller passes that
+ * time to msg_spread, which begins the missed jobs.
  * Errors: as restore_fill */
 MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *why);
 

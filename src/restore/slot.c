@@ -53,12 +53,13 @@ static void raise_highest_pos(struct slot_fill *slot, struct raft_pos pos)
     slot->highest.index = MAX(slot->highest.index, pos.index);
 }
 
-/* Notes a usable source. The first one decides. Another one can still improve known_ms. For example, the deciding
- * source ends at entry 100 and is complete up to 10:00. If another ends at entry 100 too, and is complete up to
- * 11:00, then so is the deciding one. */
+/* Updates slot->deciding for a source that has proved usable. The first such source becomes the deciding one. A later
+ * source can only raise known_ms, and only if it has no entry that the deciding one lacks. For example, both end at
+ * entry 100. The deciding source is complete up to 10:00, and the other up to 11:00. Then nothing was written in that
+ * hour, so the deciding source is complete up to 11:00 too. */
 static void accept_source(struct slot_fill *slot, struct version version)
 {
-    /* The new log must begin above every source. */
+    /* The caller has passed the position to raise_highest_pos. */
     assert(version.pos.index <= slot->highest.index);
 
     if (!slot->has_deciding_source)
@@ -183,9 +184,10 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
 
     slot->unread_replica = NULL;
 
-    /* If no source has decided yet, accept_source makes this replica decide. But its node may have been run on its own,
-     * outside the cluster. It can then seem newest, and yet have messages that the cluster has deleted. So have the
-     * next file read in any case: the merge learns of such deletes from it. */
+    /* If this is the first usable source, it becomes the deciding one. But a data directory may only seem to be the
+     * newest: an old copy that was run outside the cluster has a high log position, and still has messages that the
+     * cluster has deleted. To learn of those deletes, the merge must get the next backup file even if it lacks no
+     * message. */
     slot->must_merge_next_file = !slot->has_deciding_source;
     accept_source(slot, (struct version){end, replica->known_ms});
     if (!msg_merge_needs_source(slot->merge))
@@ -241,7 +243,7 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, struct sl
             return OK; /* the next BEGIN frame, or the end of the file */
 
         attempt->has_end_frame = frame.kind == BACKUP_END;
-        attempt->counts = frame.counts; /* those of the END frame remain */
+        attempt->counts = frame.counts; /* meaningful only in the END frame, which comes last */
         bool merges_rows = frame.kind == BACKUP_ROWS && attempt->feeds_merge && !attempt->has_damaged_rows;
         if (merges_rows)
             err = merge_frame_rows(slot, file, &frame, attempt, why);
@@ -251,7 +253,9 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, struct sl
             return err;
     }
 
-    /* Damage costs only this slot: continue at the next one. Bytes after the end of a complete file remain an error. */
+    /* backup_read has failed. If a frame is damaged, save the reason for a later warning, and skip to the next intact
+     * BEGIN frame. But if the last slot has already ended, the file has extra bytes at its end, and the restore
+     * fails. */
     if (!is_damage(err) || backup_is_complete(file->reader))
         return err;
     file->damage = *why;
@@ -273,9 +277,8 @@ static enum err end_merge_source(struct slot_fill *slot, struct file *file, stru
     return OK;
 }
 
-/* Returns whether this file can be skipped, because the merge already has all its messages that still exist. That is
- * so if the last file merged without damage is at least as new, and reaches at least as far back. slot->last_merged_pos is the
- * log position of that file; index 0: there is none.
+/* Returns whether this file can be skipped, because the merge already has all its messages that still exist. That is so
+ * if an intact file has been merged, and the last such file is at least as new and reaches at least as far back.
  *
  * For example, the newest differential backup supersedes the earlier ones with the same `since`. An undo skips none,
  * because it needs the messages that were deleted between them. */
@@ -322,7 +325,7 @@ static enum err read_attempt_rows(struct slot_fill *slot, struct file *file, str
 
 /* Accepts or rejects an attempt as a source of the slot, after it has been read. An intact attempt is accepted. So is
  * one that is cut off after its catalog (can_decide): the catalog says which messages exist, and older sources may
- * supply them. */
+ * supply them. A rejection is not an error, but it restarts the merge if the attempt was to be the deciding source. */
 static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct file *file,
                                          const struct slot_attempt *attempt, struct why *why)
 {
@@ -340,7 +343,7 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     bool is_usable = is_intact || (attempt->can_decide && !attempt->has_damaged_rows);
     assert(attempt->feeds_merge || slot->has_deciding_source); /* no rows are skipped until a source has decided */
     if (is_usable) {
-        slot->must_merge_next_file = false; /* read_replica may have asked for one usable file to be read; this is it */
+        slot->must_merge_next_file = false; /* one usable file is enough to cross-check a data directory */
         accept_source(slot, attempt->version);
         return OK;
     }
@@ -349,8 +352,8 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     if (!attempt->is_interrupted && pos_is_newer(attempt->version.pos, slot->newest_damaged.pos))
         slot->newest_damaged.pos = attempt->version.pos;
 
-    /* If no source has decided yet, the merge has taken the rejected attempt for the deciding one. Start over, so that
-     * the next source decides. */
+    /* A merge lets its first source decide which messages exist. If the rejected attempt was that first source, start
+     * over, so that the next one decides. */
     return slot->has_deciding_source ? OK : restart_merge(slot, why);
 }
 
@@ -361,8 +364,9 @@ static bool has_unread_attempt(const struct slot_fill *slot, const struct file *
     return file->state->slots_done == slot->slot;
 }
 
-/* Reads one attempt at the slot from a backup file, and passes its rows to the merge if the merge wants them. The file
- * has been read through the attempt's BEGIN frame. Afterwards it has been read through the next one. */
+/* Reads one attempt at the slot from a backup file, passes its rows to the merge if they are needed, and accepts or
+ * rejects it as a source. On entry, the file's reader is just past the attempt's BEGIN frame. On return, it is just
+ * past the next BEGIN frame, or at the end of the file. */
 static enum err read_next_attempt(struct slot_fill *slot, struct file *file, struct why *why)
 {
     assert(file->state->head.slot == slot->slot);
@@ -418,10 +422,11 @@ static struct file *newest_unread_file(const struct slot_fill *slot)
 
 /* ---- the slot -------------------------------------------------------------------------------------- */
 
-/* Warns of the files in which the slot's BEGIN frame is damaged. Their readers have skipped to a later slot.
+/* Warns of the files in which the slot's BEGIN frame is damaged. Call it before the slot is read: a reader that is
+ * already beyond the slot has then skipped it because of damage.
  *
- * The report must say if such a file was newer than the restored slot. The slot's log position was in the damaged
- * frame, so note the time in the last intact BEGIN frame that was read instead. */
+ * The report must say if such a file was newer than the restored slot. The file's log position for the slot was lost
+ * with the frame. So the file's age is estimated from the time in the last intact BEGIN frame that was read. */
 static void warn_of_damaged_begin_frames(struct slot_fill *slot)
 {
     struct restore *restore = slot->restore;
@@ -462,8 +467,7 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     slot->newest_damaged.pos = slot->restore->newest_damaged_pos[slot->slot];
     warn_of_damaged_begin_frames(slot);
 
-    /* newest_unread_file returns the newest unread file. Read the replica first if it is newer than that file. read_replica sets
-     * slot->unread_replica to NULL, so the replica is read only once. */
+    /* Each round consumes the newest unread source: the replica, or one attempt of a file. */
     while (err == OK) {
         struct file *file = newest_unread_file(slot);
         if (file == NULL)
@@ -517,15 +521,15 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     }
 }
 
-/* Returns the time from which the restore later decides whether this slot has missed a delete job.
+/* Returns the time that msg_spread is to use when it decides whether this slot has missed a delete job.
  *
- * A delete job runs in every slot, and reaches them all within MSG_JOB_BEGINS_WITHIN_MS, a minute. Suppose that other
- * slots have a job that began at 10:00, and this slot has no record of it. If the slot's time is before 10:01,
- * msg_spread assumes that the job had not arrived yet, and begins it here.
+ * A delete job must run in every slot, and reaches them all within MSG_JOB_BEGINS_WITHIN_MS, a minute. Suppose that
+ * other slots have a job that began at 10:00:00, and this slot, backed up at 10:00:30, has no record of it. Because
+ * that time is before 10:01:00, msg_spread assumes that the job had not arrived yet, and begins it here.
  *
- * But if the sources lack some of the slot's records, the job may have run here already, and a second run would delete
- * newer messages. So add the minute to such a slot's time. It then gets only the jobs that began after its real
- * time. */
+ * With lacks_old_records, that assumption is unsafe: the job may have run here, and only its record is missing. A
+ * second run would delete newer messages. So return 10:01:30 in that case. The slot then gets only the jobs that began
+ * after 10:00:30. */
 static uint64_t time_for_missed_jobs(const struct slot_fill *slot, const struct msg_merge_result *result)
 {
     return slot->deciding.known_ms + (result->lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
@@ -540,7 +544,8 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *w
     enum err err = read_sources(&slot, why);
 
     /* A message id contains the log index of its message, and the old cluster may have gone on after the sources were
-     * made. So the new Raft log begins far above all of them, and no id is used twice. */
+     * made. So the new Raft log begins in a new term, far above the indexes of all sources, and no id is used twice. An
+     * id has a limited number of bits for the index; BACKUP_INDEX_MAX leaves room in them for the gap. */
     const struct raft_pos new_log_base = {.term = slot.highest.term + 1,
                                           .index = slot.highest.index + RESTORE_INDEX_GAP};
     if (err == OK && slot.highest.index > BACKUP_INDEX_MAX)
@@ -551,7 +556,7 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *w
     if (err != OK)
         return err;
 
-    if (result.needs_purge) /* the merge has removed rows again, whose bytes must leave the files */
+    if (result.needs_purge) /* the merge wrote rows and then removed them; their bytes are still in the files */
         store_purge_add_slot(&fill->slots_to_purge, slot.slot);
     report_slot(&slot, &result);
 
