@@ -13,8 +13,8 @@
  * finds it. A request's *demand* is what it has asked to delete, whether or not those messages still existed. */
 #include "store/internal.h"
 
-/* LEVEL_MAX is the level of the largest blocks. LEVEL_REQUEST takes the place of the level in the row of a note. */
-enum { LEVEL_MAX = 62, LEVEL_REQUEST = LEVEL_MAX + 1 };
+/* LEVEL_MAX is the level of the largest blocks. LEVEL_OF_NOTES takes the place of the level in the row of a note. */
+enum { LEVEL_MAX = 62, LEVEL_OF_NOTES = LEVEL_MAX + 1 };
 
 /* Returns the hash of two little-endian numbers, with `hash` as its seed. */
 static uint64_t hash_pair(uint64_t hash, uint64_t first, uint64_t second)
@@ -61,8 +61,8 @@ static int largest_level(uint64_t start, uint64_t count)
 /* Goes through the rows that a delete record has in the index by seq, and returns their number. There is one for each
  * block of the record's ranges. `visit` gets the key of each row, and writes or removes the row in `batch`. If `visit`
  * is NULL, the rows are only counted. */
-static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
-                             void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
+static uint64_t visit_seq_index_rows(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
+                                     void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
 {
     /* A channel can be forgotten, which erases its name even from its delete records. The keys of the index contain the
      * name, so the records of a forgotten channel are not indexed. */
@@ -70,11 +70,11 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
     if (is_forgotten)
         return 0;
 
-    /* A note has a single row. Its key has LEVEL_REQUEST and the hash in place of a block's level and start. */
+    /* A note has a single row. Its key has LEVEL_OF_NOTES and the hash in place of a block's level and start. */
     if (record_is_note(row)) {
         if (visit != NULL) {
             struct store_key key;
-            key_delete_block(&key, slot, row->channel, LEVEL_REQUEST, request_hash(row), row->log_index);
+            key_delete_block(&key, slot, row->channel, LEVEL_OF_NOTES, request_hash(row), row->log_index);
             visit(batch, STORE_DELETE_LOG, &key);
         }
         return 1;
@@ -106,7 +106,7 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
 
 uint64_t store_count_delete_blocks(const struct row_delete_record *row)
 {
-    return visit_blocks(/* batch */ NULL, /* slot */ 0, row, /* visit */ NULL);
+    return visit_seq_index_rows(/* batch */ NULL, /* slot */ 0, row, /* visit */ NULL);
 }
 
 /* Adds an index row. Its key says everything, so its value has only the version and the checksum. */
@@ -125,7 +125,7 @@ void store_put_delete_record(struct store_batch *batch, uint32_t slot, const str
 
     key_delete_index(&key, slot, row->channel, row->log_index);
     put_index_row(batch, STORE_DELETE_LOG, &key);
-    visit_blocks(batch, slot, row, put_index_row);
+    visit_seq_index_rows(batch, slot, row, put_index_row);
 }
 
 void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row)
@@ -136,7 +136,7 @@ void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const 
 
     key_delete_index(&key, slot, row->channel, row->log_index);
     store_batch_remove(batch, STORE_DELETE_LOG, &key);
-    visit_blocks(batch, slot, row, store_batch_remove);
+    visit_seq_index_rows(batch, slot, row, store_batch_remove);
 }
 
 /* Finds the first index row with a key in [lower, upper), and sets *log_index to the log index of the delete record
@@ -167,8 +167,8 @@ enum err store_has_same_request(struct store *store, const struct store_snapshot
     /* Find the first note from from_index on that has the hash of this request. log_index stays 0 if there is none. */
     struct store_key lower, upper;
     uint64_t log_index = 0, hash = request_hash(request);
-    key_delete_block(&lower, slot, request->channel, LEVEL_REQUEST, hash, from_index);
-    key_delete_block(&upper, slot, request->channel, LEVEL_REQUEST, hash, UINT64_MAX);
+    key_delete_block(&lower, slot, request->channel, LEVEL_OF_NOTES, hash, from_index);
+    key_delete_block(&upper, slot, request->channel, LEVEL_OF_NOTES, hash, UINT64_MAX);
 
     enum err err = read_first_log_index(store, snapshot, &lower, &upper, &log_index);
     *ret = false;
@@ -190,8 +190,8 @@ enum err store_has_same_request(struct store *store, const struct store_snapshot
 /* Sets *ret to whether the delete record at log_index found none of its seqs already deleted. If so, no earlier
  * record contains any of them, and store_find_delete_of can stop. log_index comes from an index, so a missing record
  * is ERR_CORRUPT. */
-static enum err read_is_first_delete(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                     uint64_t log_index, bool *ret)
+static enum err read_overlaps_no_earlier(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                         uint64_t log_index, bool *ret)
 {
     struct store_value value;
     struct row_delete_record row;
@@ -209,11 +209,11 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
      * message; the others found it gone. Each has seq in a block of some level, so look at one block per level: for seq
      * 5, at 5, 4-5, 4-7, 0-7, and so on.
      *
-     * Stop early at a record that found none of its seqs gone (is_first), because no earlier one can contain seq. */
+     * Stop early at a record that found none of its seqs gone (overlaps_no_earlier), because no earlier one can contain seq. */
     uint64_t earliest_index = UINT64_MAX; /* no record found yet */
-    bool is_first = false;
+    bool overlaps_no_earlier = false;
     enum err err = OK;
-    for (uint8_t level = 0; err == OK && !is_first && level <= LEVEL_MAX; level++) {
+    for (uint8_t level = 0; err == OK && !overlaps_no_earlier && level <= LEVEL_MAX; level++) {
         uint64_t mask = (UINT64_C(1) << level) - 1;
         struct range block = {seq & ~mask, seq | mask}; /* the block of this level that contains seq */
         if (block.start < deleted_range.start || block.end > deleted_range.end)
@@ -227,7 +227,7 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
         err = read_first_log_index(store, snapshot, &lower, &upper, &earliest_index);
         bool has_found_earlier = earliest_index != previous_earliest;
         if (err == OK && has_found_earlier)
-            err = read_is_first_delete(store, snapshot, slot, earliest_index, &is_first);
+            err = read_overlaps_no_earlier(store, snapshot, slot, earliest_index, &overlaps_no_earlier);
     }
 
     *ret_log_index = earliest_index;

@@ -37,7 +37,7 @@ enum kind {
     KIND_DELETED,
     KIND_SLOT_DELETED,
     KIND_DELETE_LOG,
-    KIND_DELETE_INDEX, /* delete records, found through the index by channel */
+    KIND_DELETE_CHANNEL_INDEX, /* delete records, found through the index by channel */
     KIND_DELETE_SEQ_INDEX,
     KIND_EDITS,
     KIND_DEDUP,
@@ -49,22 +49,28 @@ struct store_iter {
     struct store *store; /* borrowed */
     enum kind kind;
     bool descending, is_started, has_ended;
-    bool has_pending_seek; /* the next move is a seek to `at` */
+    bool has_pending_seek; /* the next move is a seek to seek_seq */
     enum err err;
     struct engine_iter *engine_iter; /* owned */
-    uint64_t to;                     /* KIND_ENTRIES: the last log index to return */
-    /* at: the seq or log index at which to continue. from: the lowest seq that the caller asked for. */
-    uint64_t at, from;
-    const struct store_snapshot *snapshot; /* KIND_DELETE_INDEX: for reading the records */
-    struct store_snapshot *own_snapshot;   /* owned; may be NULL */
-    struct range known_range;              /* the deleted range from store_iter_expect_deleted_range; start 0: none */
-    uint64_t start_after_known;            /* start of the deleted range after known_range; 0: not read yet */
-    bool skips_damaged, has_skipped;       /* store_iter_skip_damaged */
-    bool filters_by_prefix;                /* KIND_CHANNELS: search for the prefix in every channel type */
+    uint64_t last_log_index;         /* KIND_ENTRIES: the last log index to return */
+    union {
+        uint64_t next_log_index; /* KIND_ENTRIES */
+        uint64_t seek_seq;       /* KIND_MESSAGES and KIND_DELETED */
+    };
+    uint64_t lowest_seq;                    /* that the caller has asked for */
+    const struct store_snapshot *snapshot;  /* KIND_DELETE_CHANNEL_INDEX: for reading the records */
+    struct store_snapshot *own_snapshot;    /* owned; may be NULL */
+    struct range known_range;               /* the deleted range from store_iter_expect_deleted_range; start 0: none */
+    uint64_t start_after_known;             /* start of the deleted range after known_range; 0: not read yet */
+    bool skips_damaged, has_skipped_damage; /* store_iter_skip_damaged */
+    bool filters_by_prefix;                 /* KIND_CHANNELS: search for the prefix in every channel type */
 
     /* The current row. */
     uint32_t slot;
-    uint64_t seq; /* a seq, or the log index if that is what identifies the row */
+    union { /* store_iter_number returns either */
+        uint64_t seq;
+        uint64_t log_index; /* of a log entry, a configuration, a delete record or a job */
+    };
     uint64_t term, generation;
     struct channel channel;
     struct bytes opaque, from_uid;
@@ -127,8 +133,8 @@ struct store_iter *store_iter_entries(struct store *store, uint32_t slot, uint64
     struct raftlog_bounds bounds = {0};
     if (store->log != NULL) /* a read-only store may have no log; the iteration is then empty */
         raftlog_get_bounds(store->log, slot, &bounds);
-    iter->at = from > bounds.base ? from : bounds.base + 1;
-    iter->to = MIN(to, bounds.last);
+    iter->next_log_index = from > bounds.base ? from : bounds.base + 1;
+    iter->last_log_index = MIN(to, bounds.last);
     return iter;
 }
 
@@ -147,7 +153,7 @@ struct store_iter *store_iter_messages(struct store *store, const struct store_s
 {
     struct store_iter *iter = iter_new(store, KIND_MESSAGES);
     iter->descending = descending;
-    iter->from = from;
+    iter->lowest_seq = from;
     key_channel_seq(&iter->lower, slot, channel, from);
     key_channel_seq(&iter->upper, slot, channel, to);
     key_just_after(&iter->upper);
@@ -155,7 +161,7 @@ struct store_iter *store_iter_messages(struct store *store, const struct store_s
 }
 
 /* Sets the bounds to all keys of the slot, or of all slots. */
-static void bound_slot(struct store_iter *iter, uint32_t slot)
+static void set_slot_bounds(struct store_iter *iter, uint32_t slot)
 {
     if (slot == STORE_ALL_SLOTS) {
         key_slot(&iter->lower, 0);
@@ -170,7 +176,7 @@ static void bound_slot(struct store_iter *iter, uint32_t slot)
 struct store_iter *store_iter_slot_messages(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_SLOT_MESSAGES);
-    bound_slot(iter, slot);
+    set_slot_bounds(iter, slot);
     return open_engine_iter(iter, snapshot, STORE_MESSAGES);
 }
 
@@ -186,7 +192,7 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
     /* Keys sort by type first. So in a search of all types, the ids with the prefix are not adjacent: the bounds are
      * the whole slot, and match_prefix_or_seek skips the other ids. */
     if (type < 0) { /* all types */
-        bound_slot(iter, slot);
+        set_slot_bounds(iter, slot);
         iter->filters_by_prefix = prefix.len > 0;
     } else {
         key_channel_prefix(&iter->lower, slot, (uint32_t)type, prefix);
@@ -216,7 +222,7 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
 {
     struct store_iter *iter = iter_new(store, KIND_DELETED);
     iter->descending = descending;
-    iter->from = from;
+    iter->lowest_seq = from;
     iter->has_ended = from > to;
     /* A deleted range that begins before `from` can extend into [from, to], so the lower bound is the beginning of
      * the channel. */
@@ -224,23 +230,23 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
     key_channel_seq(&iter->upper, slot, channel, to);
     key_just_after(&iter->upper);
 
-    /* The first store_iter_next seeks to iter->at. */
+    /* The first store_iter_next seeks to iter->seek_seq. */
     iter->has_pending_seek = true;
-    iter->at = descending ? to : from;
+    iter->seek_seq = descending ? to : from;
     return open_engine_iter(iter, snapshot, STORE_DELETED);
 }
 
 struct store_iter *store_iter_slot_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_SLOT_DELETED);
-    bound_slot(iter, slot);
+    set_slot_bounds(iter, slot);
     return open_engine_iter(iter, snapshot, STORE_DELETED);
 }
 
 struct store_iter *store_iter_delete_log(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          const struct channel *channel, uint64_t from, uint64_t to)
 {
-    struct store_iter *iter = iter_new(store, channel == NULL ? KIND_DELETE_LOG : KIND_DELETE_INDEX);
+    struct store_iter *iter = iter_new(store, channel == NULL ? KIND_DELETE_LOG : KIND_DELETE_CHANNEL_INDEX);
     iter->slot = slot;
 
     if (channel == NULL) {
@@ -264,7 +270,7 @@ struct store_iter *store_iter_delete_log(struct store *store, const struct store
 
 struct store_iter *store_iter_delete_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
-    struct store_iter *iter = iter_new(store, KIND_DELETE_INDEX);
+    struct store_iter *iter = iter_new(store, KIND_DELETE_CHANNEL_INDEX);
     iter->slot = slot;
     iter->snapshot = snapshot;
 
@@ -307,7 +313,7 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
 {
     struct store_iter *iter = iter_new(store, KIND_DEDUP);
     iter->slot = slot;
-    bound_slot(iter, slot);
+    set_slot_bounds(iter, slot);
     return open_engine_iter(iter, snapshot, STORE_DEDUP);
 }
 
@@ -376,7 +382,7 @@ static void key_of_seq(const struct store_iter *iter, uint64_t seq, struct store
 }
 
 /* Moves to the first row of the iterator's channel with a seq of at least `seq`. */
-static void seek_to(struct store_iter *iter, uint64_t seq)
+static void seek_at_or_after(struct store_iter *iter, uint64_t seq)
 {
     struct store_key key;
     key_of_seq(iter, seq, &key);
@@ -398,7 +404,7 @@ static uint64_t find_start_after_known(struct store_iter *iter)
 {
     /* Ranges are stored under their first seq. If the known range is 10-500, its row is at 10, so the first row at or
      * after 500 is that of the next range. */
-    seek_to(iter, iter->known_range.end);
+    seek_at_or_after(iter, iter->known_range.end);
     if (!iter->engine_iter->valid)
         return UINT64_MAX;
 
@@ -409,7 +415,7 @@ static uint64_t find_start_after_known(struct store_iter *iter)
 
 /* Returns whether the known range is the last deleted range that starts at or before seq. Returns false if there is
  * no known range. May move the engine's iterator. */
-static bool is_known_last(struct store_iter *iter, uint64_t seq)
+static bool is_known_range_last_up_to(struct store_iter *iter, uint64_t seq)
 {
     if (iter->known_range.start == 0 || seq < iter->known_range.start)
         return false;
@@ -424,11 +430,11 @@ static bool is_known_last(struct store_iter *iter, uint64_t seq)
 
 /* Moves to the last row with a seq of at most `seq`. If that is the known deleted range, it goes there directly, and
  * not backwards over the removed rows inside that range. */
-static void seek_before(struct store_iter *iter, uint64_t seq)
+static void seek_at_or_before(struct store_iter *iter, uint64_t seq)
 {
     struct store_key key;
-    if (is_known_last(iter, seq)) {
-        seek_to(iter, iter->known_range.start);
+    if (is_known_range_last_up_to(iter, seq)) {
+        seek_at_or_after(iter, iter->known_range.start);
         return;
     }
 
@@ -436,23 +442,23 @@ static void seek_before(struct store_iter *iter, uint64_t seq)
     iter->store->engine->ops->iter_seek_before(iter->engine_iter, key_bytes(&key));
 }
 
-/* Moves to the deleted range that contains iter->at, or else to the next range. For ascending iteration. */
+/* Moves to the deleted range that contains iter->seek_seq, or else to the next range. For ascending iteration. */
 static void seek_deleted_range(struct store_iter *iter)
 {
-    /* Ranges are stored under their first seq. So go to the last one that starts at or before iter->at, and see whether
+    /* Ranges are stored under their first seq. So go to the last one that starts at or before iter->seek_seq, and see whether
      * it reaches that far. */
-    seek_before(iter, iter->at);
+    seek_at_or_before(iter, iter->seek_seq);
     if (iter->engine_iter->valid) {
         struct row_deleted row;
         iter->err = record_deleted_decode(iter->engine_iter->key, iter->engine_iter->value, &row);
         if (iter->err != OK)
             return;
-        if (row.end >= iter->at)
+        if (row.end >= iter->seek_seq)
             return; /* it does, so stay on this row */
     }
 
-    /* No range contains iter->at. */
-    seek_to(iter, iter->at);
+    /* No range contains iter->seek_seq. */
+    seek_at_or_after(iter, iter->seek_seq);
 }
 
 /* Returns whether the current row is a long deleted range. Many removed rows can follow it, left by the ranges that
@@ -462,15 +468,15 @@ static bool is_long_deleted_range(const struct store_iter *iter)
     return iter->kind == KIND_DELETED && iter->row.deleted.end - iter->row.deleted.start >= POINT_DELETES_MAX;
 }
 
-/* Makes the seek to iter->at that store_iter_seek or store_iter_deleted has asked for. */
+/* Makes the seek to iter->seek_seq that store_iter_seek or store_iter_deleted has asked for. */
 static void make_pending_seek(struct store_iter *iter)
 {
     if (iter->descending)
-        seek_before(iter, iter->at);
+        seek_at_or_before(iter, iter->seek_seq);
     else if (iter->kind == KIND_DELETED)
         seek_deleted_range(iter);
     else
-        seek_to(iter, iter->at);
+        seek_at_or_after(iter, iter->seek_seq);
 }
 
 /* Moves the engine's iterator from the current row to the next one in the direction of the iteration. Normally that is
@@ -483,14 +489,14 @@ static void step_to_next_row(struct store_iter *iter)
         /* If the row before the current one is the known range, seek straight to its start. For example, at the range
          * 600-610, seek to the known range 10-500, past the removed rows at 11 to 500. start_after_known is the start
          * of the range that follows the known one (600), or 0 if it has not been looked up. */
-        bool is_known_next = iter->start_after_known != 0 && iter->seq == iter->start_after_known;
-        if (is_known_next)
-            seek_to(iter, iter->known_range.start);
+        bool follows_known_range = iter->start_after_known != 0 && iter->seq == iter->start_after_known;
+        if (follows_known_range)
+            seek_at_or_after(iter, iter->known_range.start);
         else
             ops->iter_prev(iter->engine_iter);
     } else if (is_long_deleted_range(iter)) {
         /* The current row is a long range. No other range starts inside it, so a seek to its end finds the next one. */
-        seek_to(iter, iter->row.deleted.end);
+        seek_at_or_after(iter, iter->row.deleted.end);
     } else {
         ops->iter_next(iter->engine_iter);
     }
@@ -526,11 +532,10 @@ static enum err read_record_of_index_row(struct store_iter *iter, struct bytes k
     if (err != OK)
         return err;
 
-    /* The key ends with the log index of the record. For delete records, iter->seq holds the log index. */
-    if (!key_delete_index_parse(key, &iter->seq))
+    if (!key_delete_index_parse(key, &iter->log_index))
         return ERR_CORRUPT;
 
-    key_delete_record(&record_key, iter->slot, iter->seq);
+    key_delete_record(&record_key, iter->slot, iter->log_index);
     err = engine->ops->get(engine, store_engine_snapshot(iter->snapshot), STORE_DELETE_LOG, key_bytes(&record_key),
                            &iter->encoded_row);
     if (err == ERR_NOT_FOUND)
@@ -544,8 +549,7 @@ static enum err read_record_of_index_row(struct store_iter *iter, struct bytes k
     return err;
 }
 
-/* Decodes the engine's current row into the members of the iterator. For rows that are identified by a log index
- * (configurations, delete records and jobs), iter->seq gets that index. */
+/* Decodes the engine's current row into the members of the iterator. A malformed key is ERR_CORRUPT. */
 static enum err decode_current_row(struct store_iter *iter)
 {
     struct bytes key = iter->engine_iter->key, value = iter->engine_iter->value;
@@ -557,7 +561,7 @@ static enum err decode_current_row(struct store_iter *iter)
         break;
     case KIND_CONFIGS:
         err = record_config_decode(key, value, &iter->term, &iter->opaque);
-        is_key_valid = key_config_parse(key, &iter->seq);
+        is_key_valid = key_config_parse(key, &iter->log_index);
         break;
     case KIND_MESSAGES:
     case KIND_SLOT_MESSAGES:
@@ -575,10 +579,10 @@ static enum err decode_current_row(struct store_iter *iter)
         break;
     case KIND_DELETE_LOG:
         err = record_delete_record_decode(key, value, &iter->decode_memory, &iter->row.delete_record);
-        iter->seq = iter->row.delete_record.log_index;
+        iter->log_index = iter->row.delete_record.log_index;
         iter->channel = iter->row.delete_record.channel;
         break;
-    case KIND_DELETE_INDEX:
+    case KIND_DELETE_CHANNEL_INDEX:
         err = read_record_of_index_row(iter, key, value);
         break;
     case KIND_DELETE_SEQ_INDEX:
@@ -599,7 +603,7 @@ static enum err decode_current_row(struct store_iter *iter)
         break;
     case KIND_DELETE_JOBS:
         err = record_delete_job_decode(key, value, &iter->row.delete_job);
-        iter->seq = iter->row.delete_job.log_index;
+        iter->log_index = iter->row.delete_job.log_index;
         break;
     }
 
@@ -641,11 +645,11 @@ static bool match_prefix_or_seek(struct store_iter *iter)
  * stores in iter->err. */
 static bool next_entry(struct store_iter *iter)
 {
-    if (iter->at > iter->to)
+    if (iter->next_log_index > iter->last_log_index)
         return false;
 
-    iter->seq = iter->at++;
-    iter->err = raftlog_read(iter->store->log, iter->slot, iter->seq, &iter->encoded_row, &iter->row.entry);
+    iter->log_index = iter->next_log_index++;
+    iter->err = raftlog_read(iter->store->log, iter->slot, iter->log_index, &iter->encoded_row, &iter->row.entry);
     if (iter->err == ERR_NOT_FOUND) { /* the entry was removed after the iterator was opened */
         iter->err = OK;
         return false;
@@ -681,8 +685,8 @@ static bool next_row(struct store_iter *iter)
      * also get the range 40-60, which is stored under 40. So the engine's iterator has no bound at 50, and this code
      * must stop it: the first range that starts at or before 50 is the last to look at. It is returned if it is 40-60,
      * but not if it is 40-45. */
-    iter->has_ended = iter->row.deleted.start <= iter->from;
-    return iter->row.deleted.end >= iter->from;
+    iter->has_ended = iter->row.deleted.start <= iter->lowest_seq;
+    return iter->row.deleted.end >= iter->lowest_seq;
 }
 
 void store_iter_skip_damaged(struct store_iter *iter)
@@ -701,7 +705,7 @@ bool store_iter_next(struct store_iter *iter)
         /* Only a damaged row can be skipped. store_iter_done reports it later. */
         if (iter->err != ERR_CORRUPT || !iter->skips_damaged)
             break;
-        iter->has_skipped = true;
+        iter->has_skipped_damage = true;
         iter->err = OK;
     }
     return false;
@@ -711,7 +715,7 @@ void store_iter_seek(struct store_iter *iter, uint64_t seq)
 {
     assert(iter->kind == KIND_MESSAGES || iter->kind == KIND_DELETED);
     iter->has_pending_seek = true;
-    iter->at = seq;
+    iter->seek_seq = seq;
 }
 
 /* ---- current row -------------------------------------------------------------------------------- */
@@ -751,7 +755,7 @@ const struct row_deleted *store_iter_deleted_row(struct store_iter *iter)
 
 const struct row_delete_record *store_iter_delete_record(struct store_iter *iter)
 {
-    assert(iter->kind == KIND_DELETE_LOG || iter->kind == KIND_DELETE_INDEX);
+    assert(iter->kind == KIND_DELETE_LOG || iter->kind == KIND_DELETE_CHANNEL_INDEX);
     return &iter->row.delete_record;
 }
 
@@ -804,7 +808,7 @@ enum err store_iter_done(struct store_iter *iter)
     }
 
     /* Damaged rows are an error even if the caller has chosen to iterate past them (store_iter_skip_damaged). */
-    if (err == OK && iter->has_skipped)
+    if (err == OK && iter->has_skipped_damage)
         err = ERR_CORRUPT;
 
     store_snapshot_free(iter->store, iter->own_snapshot);

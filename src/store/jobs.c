@@ -36,7 +36,8 @@ static bool is_listed_in(const struct row_delete_job *row, enum job_index index)
 }
 
 /* Builds the key of a job's entry in an index. Returns false if the index does not list the job, or row is NULL. */
-static bool entry_key(uint32_t slot, const struct row_delete_job *row, enum job_index index, struct store_key *ret)
+static bool build_key_if_listed(uint32_t slot, const struct row_delete_job *row, enum job_index index,
+                                struct store_key *ret)
 {
     if (row == NULL || !is_listed_in(row, index))
         return false;
@@ -75,7 +76,8 @@ static void replace_entries(struct store_batch *batch, uint32_t slot, const stru
 {
     for (enum job_index index = /* the first */ JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++) {
         struct store_key old_key, key;
-        bool had_entry = entry_key(slot, old, index, &old_key), has_entry = entry_key(slot, row, index, &key);
+        bool had_entry = build_key_if_listed(slot, old, index, &old_key),
+             has_entry = build_key_if_listed(slot, row, index, &key);
 
         /* The value of an entry never changes, so an entry that keeps its key is not written again. */
         if (had_entry && has_entry && bytes_is_equal(key_bytes(&old_key), key_bytes(&key)))
@@ -184,7 +186,7 @@ enum { SINGLE_JOBS_MAX = 16 };
 struct changed_jobs {
     uint64_t count;
     uint64_t log_indexes[SINGLE_JOBS_MAX]; /* of as many jobs as fit */
-    struct range all;                      /* the lowest and the highest log index */
+    struct range span;                     /* the lowest and the highest log index */
 };
 
 /* The visitor of store_purge_add_jobs: adds each job to the struct changed_jobs in `arg`. */
@@ -194,7 +196,7 @@ static bool collect_changed_job(void *arg, const struct job_entry *entry)
     if (jobs->count < SINGLE_JOBS_MAX)
         jobs->log_indexes[jobs->count] = entry->log_index;
     jobs->count++;
-    jobs->all = (struct range){MIN(jobs->all.start, entry->log_index), MAX(jobs->all.end, entry->log_index)};
+    jobs->span = (struct range){MIN(jobs->span.start, entry->log_index), MAX(jobs->span.end, entry->log_index)};
     return true;
 }
 
@@ -220,7 +222,7 @@ static void add_to_purge_through_index(struct store_purge *purge, uint32_t slot,
 
 enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged_index)
 {
-    struct changed_jobs jobs = {.all = {UINT64_MAX, 0}}; /* an empty range, which each job widens */
+    struct changed_jobs jobs = {.span = {UINT64_MAX, 0}}; /* an empty range, which each job widens */
     enum err err = store_visit_jobs(store, /* snapshot */ NULL, slot, jobs_changed_after(purged_index),
                                     collect_changed_job, &jobs);
     if (err != OK)
@@ -233,7 +235,7 @@ enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, ui
         return OK;
     }
 
-    add_rows_to_purge(purge, slot, jobs.all);
+    add_rows_to_purge(purge, slot, jobs.span);
 
     /* Each job that ends leaves removed entries in the indexes, and many of those slow down scans. So purge all indexes
      * too, from the first (JOB_INDEX_BLOCKING) to the last. */

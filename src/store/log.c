@@ -3,7 +3,7 @@
  * the database.
  *
  * After a crash the database can be behind the log, and the missing entries are applied again. It can also be ahead,
- * because the rows of an install become durable before the log is reset. So at startup, fit_slot adjusts each slot's
+ * because the rows of an install become durable before the log is reset. So at startup, reconcile_log adjusts each slot's
  * log to the applied position.
  *
  * Terms:
@@ -167,24 +167,26 @@ bool store_has_damaged_log(const struct store *store)
 }
 
 /* ---- opening -------------------------------------------------------------------------------------- */
-/* How a slot's log relates to its applied position. FIT_OK: the log needs no change. FIT_NEEDS_TRIM: an applied
- * entry is damaged, so the entries up to the applied position must be removed. FIT_NEEDS_RESET: the log ends before
- * that position, or has a different entry there, so all its entries must be removed. */
-enum fit { FIT_OK, FIT_NEEDS_TRIM, FIT_NEEDS_RESET };
+/* What makes a slot's log agree with its applied position. */
+enum log_repair {
+    REPAIR_NONE,
+    REPAIR_TRIM, /* remove the applied entries, because one of them is lost */
+    REPAIR_RESET /* remove all entries, because the log ends before that position or has a different entry there */
+};
 
 /* Compares the slot's log with its applied position, and sets *ret to the repair that the log needs, if any. The
  * applied entry is known to be committed, so if the two disagree, the log is wrong. The applied position must not be
  * before the base. After an error, *ret has no meaning. */
-static enum err compare_with_applied(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds,
-                                     enum fit *ret)
+static enum err choose_repair(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds,
+                              enum log_repair *ret)
 {
     const struct row_applied *applied = &store->applied[slot];
     if (applied->index > bounds->last) { /* the log ends too early */
-        *ret = FIT_NEEDS_RESET;
+        *ret = REPAIR_RESET;
         return OK;
     }
     if (applied->index == bounds->base) { /* the log begins just after the applied entry */
-        *ret = bounds->base_term == applied->term ? FIT_OK : FIT_NEEDS_RESET;
+        *ret = bounds->base_term == applied->term ? REPAIR_NONE : REPAIR_RESET;
         return OK;
     }
 
@@ -199,11 +201,11 @@ static enum err compare_with_applied(struct store *store, uint32_t slot, const s
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, applied->index, &value, &entry);
     if (err == ERR_CORRUPT) /* this entry is itself lost */
-        *ret = FIT_NEEDS_TRIM;
+        *ret = REPAIR_TRIM;
     else if (err == OK && entry.term == applied->term)
-        *ret = has_lost_applied ? FIT_NEEDS_TRIM : FIT_OK;
+        *ret = has_lost_applied ? REPAIR_TRIM : REPAIR_NONE;
     else
-        *ret = FIT_NEEDS_RESET;
+        *ret = REPAIR_RESET;
     store_value_done(&value);
     return err == ERR_CORRUPT ? OK : err;
 }
@@ -211,12 +213,12 @@ static enum err compare_with_applied(struct store *store, uint32_t slot, const s
 /* Checks at startup that the slot's log agrees with its applied position. If it does not, adds a repair to the batch: a
  * reset, which empties the log, or a trim, which removes the applied entries. Fails if an entry that is still to be
  * applied is lost, unless accepts_loss is set. */
-static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, struct store_batch *batch,
-                         struct why *why)
+static enum err reconcile_log(struct store *store, uint32_t slot, bool accepts_loss, struct store_batch *batch,
+                              struct why *why)
 {
     const struct row_applied *applied = &store->applied[slot];
     struct raftlog_bounds bounds;
-    enum fit fit = FIT_OK;
+    enum log_repair repair = REPAIR_NONE;
 
     raftlog_get_bounds(store->log, slot, &bounds);
     uint64_t lost_index = raftlog_find_lost(store->log, slot, applied->index);
@@ -231,28 +233,28 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
          * Keep the log, unless it is so damaged that its base is unknown. raftlog_get_bounds reports an unknown base
          * with base_term 0. (A log that begins at index 1 has base 0 and base_term 0, and is fine.) */
         bool has_lost_base = bounds.base > 0 && bounds.base_term == 0;
-        fit = has_lost_base ? FIT_NEEDS_RESET : FIT_OK;
+        repair = has_lost_base ? REPAIR_RESET : REPAIR_NONE;
     } else {
-        enum err err = compare_with_applied(store, slot, &bounds, &fit);
+        enum err err = choose_repair(store, slot, &bounds, &repair);
         if (err != OK)
             return why_set(why, err, "cannot read the Raft log of slot %u", slot);
     }
 
-    if (fit == FIT_NEEDS_RESET)
+    if (repair == REPAIR_RESET)
         store_reset_log(batch, slot, applied->index, applied->term);
-    else if (fit == FIT_NEEDS_TRIM)
+    else if (repair == REPAIR_TRIM)
         store_compact_prefix(batch, slot, applied->index, applied->term);
     return OK;
 }
 
-/* Runs fit_slot for all slots, and makes the changes: on disk, or only in memory if the store is read-only. With
+/* Runs reconcile_log for all slots, and makes the changes: on disk, or only in memory if the store is read-only. With
  * accepts_loss, a lost entry that is still to be applied is no error. */
-static enum err fit_slots(struct store *store, bool accepts_loss, bool is_read_only, struct why *why)
+static enum err reconcile_logs(struct store *store, bool accepts_loss, bool is_read_only, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
     enum err err = OK;
     for (uint32_t slot = 0; err == OK && slot < store->identity.slot_count; slot++)
-        err = fit_slot(store, slot, accepts_loss, batch, why);
+        err = reconcile_log(store, slot, accepts_loss, batch, why);
 
     if (err == OK && is_read_only)
         raftlog_apply_in_memory(store->log, &batch->log);
@@ -302,5 +304,5 @@ enum err store_open_log(struct store *store, const struct store_options *options
         return err;
 
     bool accepts_loss = options->accept_short_log || options->read_only;
-    return fit_slots(store, accepts_loss, options->read_only, why);
+    return reconcile_logs(store, accepts_loss, options->read_only, why);
 }

@@ -52,9 +52,9 @@ enum { HEAD_MAGIC_BYTES = sizeof(HEAD_MAGIC) - 1 };
 #define RECORD_NUMBER_MAX (UINT64_MAX / 2)
 
 struct page {
-    uint64_t numbers[PLACES]; /* of the record in each place; 0: no valid record */
-    uint8_t newest, synced;   /* the places of the newest record and of the last synced record */
-    bool is_dirty;            /* rows differ from the newest record */
+    uint64_t record_numbers[PLACES];    /* of the record in each place; 0: no valid record */
+    uint8_t newest_place, synced_place; /* of the newest record and of the last synced record */
+    bool is_dirty;                      /* rows differ from the newest record */
 };
 
 struct promise {
@@ -64,10 +64,10 @@ struct promise {
     uint32_t slot_count, pages_count;
     struct promise_row *rows; /* owned; indexed by slot, and padded to a multiple of PAGE_SLOTS */
     struct page *pages;       /* owned */
-    bool is_dirty, is_unsynced;
+    bool has_dirty_pages, has_unsynced_writes;
     struct promise_cover cover;
     uint64_t synced_batch;
-    struct buf record;
+    struct buf write_buffer;
 };
 
 static uint32_t pages_of(uint32_t slot_count)
@@ -83,7 +83,7 @@ static uint64_t place_offset(uint32_t page, uint32_t place)
 
 /* Returns the checksum of a part of the file. It includes the incarnation, so a record of another data directory is
  * invalid. */
-static uint32_t record_crc(uint64_t incarnation, struct bytes covered)
+static uint32_t crc_with_incarnation(uint64_t incarnation, struct bytes covered)
 {
     uint8_t encoded[8];
     for (int i = 0; i < 8; i++)
@@ -108,7 +108,7 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
     }
 
     struct bytes checksummed = bytes_of(buf->data + start, buf->len - start);
-    buf_put_le32(buf, record_crc(incarnation, checksummed));
+    buf_put_le32(buf, crc_with_incarnation(incarnation, checksummed));
 }
 
 /* Decodes the record in one place of a page into `rows` (may be NULL), and returns the record's number. Returns 0
@@ -122,7 +122,7 @@ static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t
     uint32_t stored_page = reader_le32(&reader);
     if (magic != RECORD_MAGIC || stored_page != page)
         return 0;
-    if (reader_le32(&crc_reader) != record_crc(incarnation, checksummed))
+    if (reader_le32(&crc_reader) != crc_with_incarnation(incarnation, checksummed))
         return 0;
 
     uint64_t number = reader_le64(&reader);
@@ -223,20 +223,20 @@ static enum err load_page(struct promise *promise, struct bytes file, uint32_t p
     struct page *page = &promise->pages[page_index];
     for (uint32_t place = 0; place < PLACES; place++) {
         struct bytes bytes = bytes_of(file.data + place_offset(page_index, place), PLACE_BYTES);
-        page->numbers[place] = decode_record(bytes, promise->incarnation, page_index, /* rows */ NULL);
-        if (page->numbers[place] > page->numbers[page->newest])
-            page->newest = (uint8_t)place;
+        page->record_numbers[place] = decode_record(bytes, promise->incarnation, page_index, /* rows */ NULL);
+        if (page->record_numbers[place] > page->record_numbers[page->newest_place])
+            page->newest_place = (uint8_t)place;
     }
-    if (page->numbers[page->newest] == 0) /* all three records are invalid */
+    if (page->record_numbers[page->newest_place] == 0) /* all three records are invalid */
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC_TEXT,
                        page_index * PAGE_SLOTS, page_index * PAGE_SLOTS + PAGE_SLOTS - 1);
 
     /* The loop has read only the numbers. Now read the rows of the newest record. */
-    (void)decode_record(bytes_of(file.data + place_offset(page_index, page->newest), PLACE_BYTES), promise->incarnation,
-                        page_index, &promise->rows[page_index * PAGE_SLOTS]);
+    (void)decode_record(bytes_of(file.data + place_offset(page_index, page->newest_place), PLACE_BYTES),
+                        promise->incarnation, page_index, &promise->rows[page_index * PAGE_SLOTS]);
 
     /* The record counts as synced, because load_file syncs the file before anything is written. */
-    page->synced = page->newest;
+    page->synced_place = page->newest_place;
     return OK;
 }
 
@@ -249,7 +249,7 @@ static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation
     cover.place = reader_le64(&reader); /* a position in the Raft log, not a place of a page */
     cover.was_behind = reader_u8(&reader) != 0;
 
-    uint32_t crc = record_crc(incarnation, bytes_of(file.data + COVER_AT, COVER_BYTES));
+    uint32_t crc = crc_with_incarnation(incarnation, bytes_of(file.data + COVER_AT, COVER_BYTES));
     return reader_le32(&reader) == crc ? cover : (struct promise_cover){0};
 }
 
@@ -264,7 +264,7 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
     buf_put_le64(&buf, cover.boot_id);
     buf_put_le64(&buf, cover.place); /* a position in the Raft log, not a place of a page */
     buf_put_u8(&buf, cover.was_behind);
-    buf_put_le32(&buf, record_crc(promise->incarnation, buf_bytes(&buf)));
+    buf_put_le32(&buf, crc_with_incarnation(promise->incarnation, buf_bytes(&buf)));
 
     promise->cover = cover;
     enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&buf), COVER_AT, why);
@@ -278,7 +278,7 @@ static uint64_t decode_synced_batch(struct bytes file, uint64_t incarnation)
 {
     struct reader reader = reader_of(bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES + CRC_BYTES));
     uint64_t number = reader_le64(&reader);
-    uint32_t crc = record_crc(incarnation, bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES));
+    uint32_t crc = crc_with_incarnation(incarnation, bytes_of(file.data + SYNCED_BATCH_AT, SYNCED_BATCH_BYTES));
     return reader_le32(&reader) == crc ? number : 0;
 }
 
@@ -293,14 +293,14 @@ uint64_t promise_get_synced_batch(struct promise *promise)
 enum err promise_write_synced_batch(struct promise *promise, uint64_t number, struct why *why)
 {
     struct engine *engine = promise->engine;
-    struct buf *encoded = &promise->record;
+    struct buf *encoded = &promise->write_buffer;
     mutex_lock(&promise->lock);
     promise->synced_batch = MAX(number, promise->synced_batch); /* another thread may have synced a later batch */
-    promise->is_unsynced = true;
+    promise->has_unsynced_writes = true;
 
     buf_clear(encoded);
     buf_put_le64(encoded, promise->synced_batch);
-    buf_put_le32(encoded, record_crc(promise->incarnation, buf_bytes(encoded)));
+    buf_put_le32(encoded, crc_with_incarnation(promise->incarnation, buf_bytes(encoded)));
     enum err err = engine->ops->write_promise(engine, buf_bytes(encoded), SYNCED_BATCH_AT, why);
     mutex_unlock(&promise->lock);
     return err;
@@ -380,7 +380,7 @@ void promise_close(struct promise *promise)
 
     free(promise->rows);
     free(promise->pages);
-    buf_done(&promise->record);
+    buf_done(&promise->write_buffer);
     mutex_done(&promise->lock);
     free(promise);
 }
@@ -408,7 +408,7 @@ void promise_set(struct promise *promise, uint32_t slot, const struct promise_ro
     if (!is_same_promise(old, row)) {
         *old = *row;
         promise->pages[slot / PAGE_SLOTS].is_dirty = true;
-        promise->is_dirty = true;
+        promise->has_dirty_pages = true;
     }
     mutex_unlock(&promise->lock);
 }
@@ -418,7 +418,7 @@ bool promise_is_dirty(const struct promise *promise)
     /* The cast removes const only to take the lock. */
     struct mutex *lock = &((struct promise *)(uintptr_t)promise)->lock;
     mutex_lock(lock);
-    bool is_dirty = promise->is_dirty;
+    bool is_dirty = promise->has_dirty_pages;
     mutex_unlock(lock);
     return is_dirty;
 }
@@ -430,27 +430,27 @@ static enum err write_page(struct promise *promise, uint32_t page_index, struct 
 
     /* Keep the newest record and the last synced one, so that a torn write damages neither. */
     uint8_t place = 0;
-    while (place == page->newest || place == page->synced)
+    while (place == page->newest_place || place == page->synced_place)
         place++;
     assert(place < PLACES); /* at most two of the three were skipped */
 
-    uint64_t record_number = page->numbers[page->newest] + 1;
+    uint64_t record_number = page->record_numbers[page->newest_place] + 1;
     if (record_number > RECORD_NUMBER_MAX) /* decode_record would reject the record */
         return why_set(why, ERR_CORRUPT, "the promise file has an invalid number; " STORE_RESYNC_TEXT);
 
-    buf_clear(&promise->record);
-    encode_record(&promise->record, promise->incarnation, page_index, record_number,
+    buf_clear(&promise->write_buffer);
+    encode_record(&promise->write_buffer, promise->incarnation, page_index, record_number,
                   &promise->rows[page_index * PAGE_SLOTS]);
     FAILPOINT("promise.page"); /* tests can inject a fault here */
-    enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&promise->record),
+    enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&promise->write_buffer),
                                                        place_offset(page_index, place), why);
     if (err != OK)
         return err;
 
-    page->numbers[place] = record_number;
-    page->newest = place;
+    page->record_numbers[place] = record_number;
+    page->newest_place = place;
     page->is_dirty = false;
-    promise->is_unsynced = true;
+    promise->has_unsynced_writes = true;
     return OK;
 }
 
@@ -458,11 +458,11 @@ enum err promise_write(struct promise *promise, struct why *why)
 {
     enum err err = OK;
     mutex_lock(&promise->lock);
-    for (uint32_t i = 0; promise->is_dirty && err == OK && i < promise->pages_count; i++)
+    for (uint32_t i = 0; promise->has_dirty_pages && err == OK && i < promise->pages_count; i++)
         if (promise->pages[i].is_dirty)
             err = write_page(promise, i, why);
     if (err == OK)
-        promise->is_dirty = false;
+        promise->has_dirty_pages = false;
     mutex_unlock(&promise->lock);
     return err;
 }
@@ -471,8 +471,8 @@ enum err promise_sync(struct promise *promise, struct why *why)
 {
     /* Copy the state of the pages, to know afterwards which records the sync has covered. */
     mutex_lock(&promise->lock);
-    bool needs_sync = promise->is_unsynced;
-    promise->is_unsynced = false;
+    bool needs_sync = promise->has_unsynced_writes;
+    promise->has_unsynced_writes = false;
     struct page *before = needs_sync ? alloc_copy(promise->pages, promise->pages_count * sizeof(*before)) : NULL;
     mutex_unlock(&promise->lock);
     if (!needs_sync)
@@ -484,10 +484,10 @@ enum err promise_sync(struct promise *promise, struct why *why)
      * write_page spares it. If another thread has overwritten that place during the sync, keep the previous mark. */
     mutex_lock(&promise->lock);
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++) {
-        uint8_t place = before[i].newest;
-        bool is_unchanged = promise->pages[i].numbers[place] == before[i].numbers[place];
+        uint8_t place = before[i].newest_place;
+        bool is_unchanged = promise->pages[i].record_numbers[place] == before[i].record_numbers[place];
         if (is_unchanged)
-            promise->pages[i].synced = place;
+            promise->pages[i].synced_place = place;
     }
     mutex_unlock(&promise->lock);
     free(before);
