@@ -193,7 +193,7 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
      * while the entries from which they could be rebuilt are already removed from the log. */
     bool syncs_rows = sync || has_log;
     enum err err = OK;
-    if (has_rows || sync)
+    if (has_rows || sync) /* a synced write without rows makes the earlier writes durable */
         err = write_rows(store, batch, syncs_rows, why);
 
     /* Sync the Raft log even if this batch does not change it, because `sync` also covers earlier writes. */

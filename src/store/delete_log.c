@@ -80,9 +80,9 @@ static uint64_t visit_seq_index_rows(struct store_batch *batch, uint32_t slot, c
         return 1;
     }
 
-    /* Some records that are not notes have deleted nothing either, for example if the request was to remove the bytes
-     * of already deleted messages from the files. The index serves to find the record that has deleted a seq, so it
-     * leaves them out. */
+    /* The index serves to find the record that has deleted a seq, so it leaves out other records that have deleted
+     * nothing. An example is an erasure (a request to remove the bytes from the files at once) of messages that were
+     * already deleted. That does not count as a note. */
     if (row->deleted_count == 0)
         return 0;
 
@@ -206,10 +206,10 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
                               struct channel channel, uint64_t seq, struct range deleted_range, uint64_t *ret_log_index)
 {
     /* Deletes can overlap, so several records can contain seq. The one with the lowest log index has deleted the
-     * message; the others found it gone. Each has seq in a block of some level, so look at one block per level: for seq
-     * 5, at 5, 4-5, 4-7, 0-7, and so on.
+     * message; the others found it gone. Each of these records is indexed under a block that contains seq, so look at
+     * one block per level: for seq 5, at 5, 4-5, 4-7, 0-7, and so on.
      *
-     * Stop early at a record that found none of its seqs gone (overlaps_no_earlier), because no earlier one can contain seq. */
+     * Stop early at a record that overlaps no earlier delete, because no earlier record can then contain seq. */
     uint64_t earliest_index = UINT64_MAX; /* no record found yet */
     bool overlaps_no_earlier = false;
     enum err err = OK;
@@ -219,7 +219,8 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
         if (block.start < deleted_range.start || block.end > deleted_range.end)
             break; /* this block and all larger ones contain a seq that is not deleted, so no record has them */
 
-        /* Look for a record that has this block, and a lower log index than the earliest one found so far. */
+        /* Look for a record that has this block, and a log index below earliest_index. If there is one,
+         * read_first_log_index lowers earliest_index to it. */
         struct store_key lower, upper;
         key_delete_block(&lower, slot, channel, level, block.start, 0);
         key_delete_block(&upper, slot, channel, level, block.start, earliest_index);

@@ -34,9 +34,11 @@ struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_dema
     if (is_all_sealed || demands_nothing)
         return forgotten;
 
-    /* The seal has two limits, a seq and a time, which only rise. A demand without a time raises the seq, but not
-     * beyond the end of the channel: "up to 90" seals 1-70 if the last seq was 70. A demand with a time raises only the
-     * time. That is rounded up to an hour, so that repeated requests seldom change the row. */
+    /* The seal covers the messages up to sealed_seq, and also those from before sealed_ms. Both limits only rise.
+     * - A demand without a time raises sealed_seq, but not beyond the end of the channel: "up to 90" seals 1-70 if the
+     *   last seq was 70.
+     * - A demand with a time raises only sealed_ms, because its seq would also seal messages after that time. The time
+     *   is rounded up to an hour, so that repeated requests seldom change the row. */
     if (demand.before_ms == 0)
         forgotten.sealed_seq = MAX(forgotten.sealed_seq, MIN(demand.last_seq, forgotten.last_seq));
     else

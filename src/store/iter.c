@@ -107,7 +107,8 @@ static struct store_iter *iter_new(struct store *store, enum kind kind)
     return iter;
 }
 
-/* Opens the engine's iterator over [iter->lower, iter->upper), which must be set, and returns `iter`. */
+/* Opens the engine's iterator over [iter->lower, iter->upper), which must be set, and returns `iter`. If that range is
+ * empty, or the caller has already set has_ended, nothing is opened, and the iteration returns no rows. */
 static struct store_iter *open_engine_iter(struct store_iter *iter, const struct store_snapshot *snapshot,
                                            enum store_family family)
 {
@@ -115,7 +116,6 @@ static struct store_iter *open_engine_iter(struct store_iter *iter, const struct
 
     /* These kinds read a whole slot once, so they should not displace other rows from the cache. */
     bool is_scan = iter->kind == KIND_SLOT_MESSAGES || iter->kind == KIND_SLOT_DELETED || iter->kind == KIND_DEDUP;
-    /* An empty range needs no iterator. */
     if (iter->has_ended || bytes_compare(key_bytes(&iter->lower), key_bytes(&iter->upper)) >= 0)
         iter->has_ended = true;
     else
@@ -486,9 +486,9 @@ static void step_to_next_row(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
     if (iter->descending) {
-        /* If the row before the current one is the known range, seek straight to its start. For example, at the range
-         * 600-610, seek to the known range 10-500, past the removed rows at 11 to 500. start_after_known is the start
-         * of the range that follows the known one (600), or 0 if it has not been looked up. */
+        /* Suppose that the known range is 10-500, and the next range is 600-610, so start_after_known is 600 (it is 0
+         * until a seek has looked it up). A step back from the row at 600 would pass the removed rows at 500 to 11. So
+         * seek straight to 10. */
         bool follows_known_range = iter->start_after_known != 0 && iter->seq == iter->start_after_known;
         if (follows_known_range)
             seek_at_or_after(iter, iter->known_range.start);
@@ -610,9 +610,9 @@ static enum err decode_current_row(struct store_iter *iter)
     return err == OK && !is_key_valid ? ERR_CORRUPT : err;
 }
 
-/* Returns whether the id of the current channel has the requested prefix. If not, seeks to the next key that could
- * have it, or ends the iteration. Only a search in all channel types needs this check: otherwise the bounds ensure
- * it. */
+/* Returns whether the id of the current channel has the requested prefix. If not, seeks to the next key that could have
+ * the prefix, or ends the iteration. Returns true at once unless the iterator searches all channel types for a prefix:
+ * within one type, the bounds already exclude the other ids. */
 static bool match_prefix_or_seek(struct store_iter *iter)
 {
     if (!iter->filters_by_prefix)
@@ -630,7 +630,7 @@ static bool match_prefix_or_seek(struct store_iter *iter)
     uint32_t type = channel.type;
     if (bytes_compare(channel.id, iter->prefix) > 0)
         type++;
-    if (type > UINT8_MAX) {
+    if (type > UINT8_MAX) { /* a type is one byte, so there is no next type */
         iter->has_ended = true;
         return false;
     }
@@ -702,7 +702,8 @@ bool store_iter_next(struct store_iter *iter)
         if (has_row)
             return true;
 
-        /* Only a damaged row can be skipped. store_iter_done reports it later. */
+        /* The rows have ended, or there was an error. Go on only after a damaged row, and only if the caller has asked
+         * for that. store_iter_done still reports the damage. */
         if (iter->err != ERR_CORRUPT || !iter->skips_damaged)
             break;
         iter->has_skipped_damage = true;

@@ -42,7 +42,8 @@ static bool build_key_if_listed(uint32_t slot, const struct row_delete_job *row,
     if (row == NULL || !is_listed_in(row, index))
         return false;
 
-    /* Some indexes are ordered by a name or a number. The others are ordered only by the log index. */
+    /* Every key has a name, a number and the job's log index, and sorts in that order. An index that is not ordered by
+     * a name or by a number leaves the name empty or the number 0. */
     struct bytes name = index == JOB_INDEX_BLOCKING ? row->selection.from_uid : BYTES_NONE;
     uint64_t number = 0;
     if (index == JOB_INDEX_ID)
@@ -228,7 +229,8 @@ enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, ui
     if (err != OK)
         return err;
 
-    /* A few jobs get a range each. Many jobs share one range, from the first to the last of them. */
+    /* A few jobs get a range each, which leaves the unchanged jobs between them out of the purge. Many jobs share one
+     * range, from the first to the last of them, which limits the number of ranges. */
     if (jobs.count <= SINGLE_JOBS_MAX) {
         for (uint64_t i = 0; i < jobs.count; i++)
             add_rows_to_purge(purge, slot, (struct range){jobs.log_indexes[i], jobs.log_indexes[i]});

@@ -252,8 +252,9 @@ void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint
 
 bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq)
 {
-    /* This key is a message's key with one more byte, the kind, after the slot. So without its first byte, it can be
-     * parsed as a message's key. The result for the slot is then meaningless, and is not used. */
+    /* The key is: be16 slot, u8 kind, channel, be64 seq. A message's key is the same without the kind, so its channel
+     * begins one byte earlier. Drop the first byte, and reuse the parser for messages. The slot that it returns is then
+     * meaningless. */
     uint32_t unused_slot;
     return key.len > 0 &&
            key_channel_seq_parse(bytes_of(key.data + 1, key.len - 1), &unused_slot, ret_channel, ret_seq);

@@ -221,6 +221,8 @@ static enum err reconcile_log(struct store *store, uint32_t slot, bool accepts_l
     enum log_repair repair = REPAIR_NONE;
 
     raftlog_get_bounds(store->log, slot, &bounds);
+
+    /* The first lost entry after the applied position; 0: none. */
     uint64_t lost_index = raftlog_find_lost(store->log, slot, applied->index);
     if (lost_index != 0 && !accepts_loss)
         return why_set(why, ERR_LOG_TOO_SHORT,
@@ -303,6 +305,7 @@ enum err store_open_log(struct store *store, const struct store_options *options
     if (err != OK)
         return err;
 
+    /* A read-only store takes no part in Raft, so it can use whatever is left of a damaged log. */
     bool accepts_loss = options->accept_short_log || options->read_only;
     return reconcile_logs(store, accepts_loss, options->read_only, why);
 }

@@ -126,7 +126,7 @@ static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t
         return 0;
 
     uint64_t number = reader_le64(&reader);
-    if (number > RECORD_NUMBER_MAX) /* write_page never writes such a number */
+    if (number > RECORD_NUMBER_MAX) /* adding 1 at each write could make it wrap around to 0 */
         return 0;
 
     for (uint32_t i = 0; rows != NULL && i < PAGE_SLOTS; i++) {
@@ -480,8 +480,9 @@ enum err promise_sync(struct promise *promise, struct why *why)
 
     enum err err = promise->engine->ops->sync_promise(promise->engine, why);
 
-    /* The record that was the newest of its page before the sync is now durable. Mark its place as synced, so that
-     * write_page spares it. If another thread has overwritten that place during the sync, keep the previous mark. */
+    /* The record that was the newest of its page before the sync is now durable. Make its place the synced_place, which
+     * write_page never overwrites. But the lock was released during the sync, so another thread may have put a new,
+     * unsynced record there. In that case the old synced_place still has a durable record, and stays. */
     mutex_lock(&promise->lock);
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++) {
         uint8_t place = before[i].newest_place;

@@ -34,7 +34,8 @@ void store_put_purge_marker(struct store_batch *batch, uint32_t slot, enum store
     struct buf buf = BUF_INIT;
     struct bytes encoded = encode_marker(marker, &buf);
 
-    /* STORE_SLOT_REMAINS has the latest marker of any kind. */
+    /* STORE_SLOT_REMAINS has the latest marker of any kind, so that one read shows whether any marker asks for a
+     * purge. */
     store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, encoded);
     if (kind != STORE_SLOT_REMAINS)
         store_put_slot_value(batch, slot, kind, encoded);
@@ -137,9 +138,8 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
     /* STORE_DEFAULT has the values of the node, and STORE_SLOTS the state and settings of all slots. */
     bool keys_begin_with_slot = family != STORE_DEFAULT && family != STORE_SLOTS;
     if (!keys_begin_with_slot) {
-        /* The slot's rows are not adjacent in this family, so take the whole family, which is small. This also purges
-         * the names of this slot's channels from the rows of other slots, whose rules for the expiry of messages can
-         * contain them. */
+        /* The slot's rows are not adjacent in this family, so take the whole family, which is small. That covers the
+         * other slots' rules for the expiry of messages too, which can name channels of this slot. */
         append_range(purge, make_engine_key((uint8_t)family, BYTES_NONE),
                      make_engine_key((uint8_t)(family + 1), BYTES_NONE));
         return;
