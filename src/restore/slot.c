@@ -113,8 +113,8 @@ static void on_kept(const struct msg_kept *kept, void *arg)
     copy->job = arena_copy(&report->arena, kept->job);
 
     /* These three reasons mean that the sources lack something: the messages, records of old deletes, or the text of
-     * the last edit. If a source of this slot was damaged, an intact copy might have supplied it. So
-     * report the slot as only partly undone. */
+     * the last edit. If a source of this slot was damaged, an intact copy might have supplied it. So report the slot as
+     * only partly undone. */
     bool lacks_source =
         kept->reason == MSG_KEPT_NO_SOURCE || kept->reason == MSG_KEPT_SHORT_LOG || kept->reason == MSG_KEPT_EDITED;
     if (lacks_source && ranges_has(&slot->restore->damaged_slots, slot->slot))
@@ -304,7 +304,7 @@ static bool wants_rows(const struct slot_fill *slot, const struct file *file)
     return may_supply || slot->must_merge_next_file || is_ahead;
 }
 
-/* Reads the frames of one attempt: into the merge if attempt->feeds_merge is set, and otherwise only to get past them. */
+/* Reads the frames of one attempt: into the merge if attempt->feeds_merge is set, or else only to get past them. */
 static enum err read_attempt_rows(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt,
                                   struct why *why)
 {

@@ -52,7 +52,7 @@ struct store_iter {
     bool has_pending_seek; /* the next move is a seek to seek_seq */
     enum err err;
     struct engine_iter *engine_iter; /* owned */
-    uint64_t last_log_index;         /* KIND_ENTRIES: the last log index to return */
+    uint64_t last_log_index;         /* KIND_ENTRIES */
     union {
         uint64_t next_log_index; /* KIND_ENTRIES */
         uint64_t seek_seq;       /* KIND_MESSAGES and KIND_DELETED */
@@ -445,8 +445,8 @@ static void seek_at_or_before(struct store_iter *iter, uint64_t seq)
 /* Moves to the deleted range that contains iter->seek_seq, or else to the next range. For ascending iteration. */
 static void seek_deleted_range(struct store_iter *iter)
 {
-    /* Ranges are stored under their first seq. So go to the last one that starts at or before iter->seek_seq, and see whether
-     * it reaches that far. */
+    /* Ranges are stored under their first seq. So go to the last one that starts at or before iter->seek_seq, and see
+     * whether it reaches that far. */
     seek_at_or_before(iter, iter->seek_seq);
     if (iter->engine_iter->valid) {
         struct row_deleted row;

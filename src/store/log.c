@@ -3,8 +3,8 @@
  * the database.
  *
  * After a crash the database can be behind the log, and the missing entries are applied again. It can also be ahead,
- * because the rows of an install become durable before the log is reset. So at startup, reconcile_log adjusts each slot's
- * log to the applied position.
+ * because the rows of an install become durable before the log is reset. So at startup, reconcile_log adjusts each
+ * slot's log to the applied position.
  *
  * Terms:
  * - A *slot* is a shard of the channels, with a Raft log of its own. Its *hard state* is its term, vote and commit
