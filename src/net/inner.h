@@ -53,19 +53,19 @@ struct net_outlet {
     struct net_link *link;     /* owned; only while NET_OUTLET_CONNECTING or NET_OUTLET_OPEN */
     struct net_lookup *lookup; /* only while NET_OUTLET_RESOLVING */
     struct net_addresses addresses;
-    unsigned address_at; /* index of the address being tried */
+    unsigned address_index; /* index of the address being tried */
     struct net_timer timer;
     uint64_t backoff_ms;         /* upper limit of the delay before the next attempt to connect */
     uint64_t opened_ms, used_ms; /* when the link was opened, and when it last had something to send */
     uint64_t next_warning_ms;    /* no failure to connect is logged before this time */
     bool is_refused; /* either side refused the last handshake, so a HELLO from the peer does not end the back-off */
-    uint64_t boot;   /* start counter of the peer on this connection */
+    uint64_t peer_boot_at_open; /* the start counter in the peer's HELLO on this link */
     struct net_sendq sendq;
 };
 
 enum { NET_OUTLETS = HELLO_LANES - 1 };
 
-/* Returns the index of a lane in the arrays `outlets` and `in` of a peer. The numbers of the lanes begin at 1. */
+/* Returns the index of a lane in the arrays `outlets` and `incoming` of a peer. The numbers of the lanes begin at 1. */
 static inline unsigned index_of_lane(enum hello_lane lane)
 {
     return lane - HELLO_LANE_MAIN;
@@ -76,16 +76,16 @@ struct net_peer {
     node_id id;
     char name[NAME_SIZE];
     bool is_leaving;
-    struct net_addresses known;          /* the result of the last successful lookup of `address` */
+    struct net_addresses last_resolved;  /* the result of the last successful lookup of `address` */
     char address[NET_ADDRESS_MAX_BYTES]; /* changed under net->lock */
     struct net_outlet outlets[NET_OUTLETS];
-    struct net_link *in[NET_OUTLETS]; /* owned; accepted connections, at index_of_lane */
-    struct net_peer_info info;        /* from the last HELLO; strings under net->lock */
+    struct net_link *incoming[NET_OUTLETS]; /* owned; accepted connections, at index_of_lane */
+    struct net_peer_info info;              /* from the last HELLO; strings under net->lock */
     bool has_nonce;
     uint8_t nonce[HELLO_NONCE_BYTES];
     bool is_up;
-    bool is_newer;             /* not yet in this node's member table (net_add_newer_peer), so not reported as up */
-    struct log_gate lost_gate; /* limits the warnings about lost links from this peer */
+    bool is_newer; /* not yet in this node's member table (net_add_newer_peer), so not reported as up */
+    struct log_gate lost_link_log_gate; /* limits the warnings about lost links from this peer */
     atomic_bool status_up, status_can_send, status_can_receive;
     net_count heard_ms, round_trip_us, incarnation, boot, sent_bytes, received_bytes, sent_packets, received_packets,
         dropped, waiting_bytes, connects, garbage;
@@ -105,7 +105,7 @@ void net_peer_reset(struct net_peer *peer);
  * lane. `version` is the protocol version that the link will use. */
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello,
                               uint16_t version);
-/* Called when a link that the peer made to this node has closed. Removes it from peer->in and logs the loss. If it was
+/* Called when a link that the peer made to this node has closed. Removes it from peer->incoming and logs the loss. If it was
  * the MAIN link, the peer is now down. */
 void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause,
                               const struct why *why);
@@ -115,7 +115,7 @@ enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const st
 struct net_outlet *net_peer_outlet(struct net_peer *peer, enum hello_lane lane);
 /* Makes an outlet that is OFF or waits for its back-off connect now. After a refused handshake the back-off is not
  * cut short. */
-void net_outlet_hurry(struct net_outlet *outlet);
+void net_outlet_connect_now(struct net_outlet *outlet);
 
 /* ---- greet.c: checks of handshakes --------------------------------------------------------------- */
 
@@ -167,7 +167,7 @@ struct net {
     struct list links;      /* all links; owns those without a peer */
     uint32_t pending_count; /* accepted connections without a valid HELLO */
     uint64_t checked_ms;
-    uint64_t random; /* state for random delays */
+    uint64_t rng_state; /* for random delays */
     struct mutex lock;
     /* The loop writes these under lock and reads them without. */
     struct net_peer *peers[NET_MEMBERS_MAX]; /* owned, ascending by id */
@@ -177,7 +177,7 @@ struct net {
         char name[NAME_SIZE];
     } *removed; /* owned */
     uint32_t removed_count;
-    net_count accepted, accept_refused, garbage, timeouts, refused_there;
+    net_count accepted, pending_evicted, garbage, timeouts, refused_by_peers;
     net_count refused_here[NET_REFUSALS];
 };
 

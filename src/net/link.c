@@ -294,7 +294,7 @@ static void close_after_tls_error(struct net_link *link, unsigned long error)
     if (is_rejected_here || !link->is_outgoing)
         (void)net_count_refusal(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
     else
-        COUNT(link->net->refused_there, 1);
+        COUNT(link->net->refused_by_peers, 1);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
 }
 

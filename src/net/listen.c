@@ -79,7 +79,7 @@ static enum err handle_refusal(struct net_link *link, const struct frame *frame,
 
     struct why theirs;
     (void)why_set(&theirs, reply.err, "%.*s", (int)reply.text.len, (const char *)reply.text.data);
-    COUNT(link->net->refused_there, 1);
+    COUNT(link->net->refused_by_peers, 1);
     log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "a peer that connected refuses this node",
               "peer=%" PRIu64 " address=%s error=%s detail=%s", reply.hello.node, link->remote, err_slug(reply.err),
               LOG_QUOTED(theirs.text));
@@ -195,7 +195,7 @@ static void on_accept(struct evconnlistener *listener, evutil_socket_t fd, struc
     struct net *net = arg;
     COUNT(net->accepted, 1);
     if (net->pending_count >= NET_PENDING_MAX) {
-        COUNT(net->accept_refused, 1);
+        COUNT(net->pending_evicted, 1);
         close_oldest_pending(net);
     }
     (void)net_link_accept_take(net, &incoming_owner, fd, remote, (socklen_t)remote_len);

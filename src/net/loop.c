@@ -46,7 +46,7 @@ struct net_loop {
     int event_fd;                              /* owned */
     net_on_turn *on_turn;
     void *arg; /* borrowed */
-    bool polls_again;
+    bool may_have_more_input;
     atomic_bool is_turn_wanted, is_asleep, is_stopping;
     atomic_bool has_jobs; /* avoids taking the lock if there are none */
     struct mutex lock;
@@ -176,7 +176,7 @@ void net_loop_free(struct net_loop *loop)
  * would run. */
 static void loop_poll(struct net_loop *loop, bool may_wait)
 {
-    loop->polls_again = false;
+    loop->may_have_more_input = false;
     int result = event_base_loop(loop->base, EVLOOP_ONCE | (may_wait ? 0 : EVLOOP_NONBLOCK));
     assert(result >= 0);
 }
@@ -198,8 +198,8 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
     atomic_store(&loop->is_asleep, false);
 
     /* One poll reads only a few KiB from a TLS connection. If more data may be waiting, the connection's read callback
-     * sets polls_again. Fetch that data now, so that the next turn handles it all together. */
-    for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++)
+     * sets may_have_more_input. Fetch that data now, so that the next turn handles it all together. */
+    for (unsigned i = 1; i < POLLS_MAX && loop->may_have_more_input; i++)
         loop_poll(loop, /* may_wait */ false);
 
     /* The caller runs a turn next, which satisfies all calls of net_loop_wake so far. Unlike a store, the exchange also
@@ -224,7 +224,7 @@ void net_loop_run(struct net_loop *loop)
 
     for (;;) {
         run_jobs(loop);
-        uint64_t deadline_ms = loop->on_turn != NULL ? loop->on_turn(loop->arg) : UINT64_MAX;
+        uint64_t deadline_ms = loop->on_turn != NULL ? loop->on_turn(loop->arg) : /* no deadline */ UINT64_MAX;
         bool is_last_turn = deadline_ms == 0;
         if (is_last_turn || atomic_load(&loop->is_stopping))
             break;
@@ -317,7 +317,7 @@ bool net_loop_is_here(const struct net_loop *loop)
 
 void net_loop_poll_again(struct net_loop *loop)
 {
-    loop->polls_again = true;
+    loop->may_have_more_input = true;
 }
 
 struct event_base *net_loop_base(struct net_loop *loop)

@@ -102,7 +102,7 @@ static void check_newer_peers(struct net *net)
 
         /* While a newer peer is connected, keep reminding the user of this module that the table may be outdated.
          * The peer belongs to this cluster, so its cluster identity is this node's. */
-        bool is_connected = peer->in[index_of_lane(HELLO_LANE_MAIN)] != NULL;
+        bool is_connected = peer->incoming[index_of_lane(HELLO_LANE_MAIN)] != NULL;
         if (is_connected && net->events.on_contacted != NULL)
             net->events.on_contacted(peer->id, peer->name, &net->identity, net->events.arg);
 
@@ -214,7 +214,7 @@ static struct net *net_new(const struct net_options *options)
 
     list_init(&net->links);
     list_init(&net->probes);
-    net->random = random_u64();
+    net->rng_state = random_u64();
     net->checked_ms = clock_mono_ms();
     mutex_init(&net->lock);
     return net;
@@ -346,7 +346,7 @@ void net_report_refused(struct net *net, node_id peer, bool is_by_peer, enum err
 
 /* Rebuilds net->removed, the ids and names of the members that were removed from the cluster. Handshakes are checked
  * against that list. */
-static void set_removed(struct net *net, const struct net_member *members, uint32_t count)
+static void rebuild_removed_list(struct net *net, const struct net_member *members, uint32_t count)
 {
     net->removed = alloc_resize(net->removed, count + 1, sizeof(net->removed[0]));
     net->removed_count = 0;
@@ -404,7 +404,7 @@ struct net_peer *net_add_newer_peer(struct net *net, const struct hello *hello)
 void net_set_members(struct net *net, const struct net_member *members, uint32_t count)
 {
     assert(net_loop_is_here(net->loop));
-    set_removed(net, members, count);
+    rebuild_removed_list(net, members, count);
 
     /* Update or drop the present peers. Go backwards, because dropping a peer moves those after it. */
     for (uint32_t at = net->peers_count; at > 0; at--) {
@@ -461,7 +461,7 @@ static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum h
      * so it must queue data meanwhile. It refuses data only in the pause after a failed attempt (BACKOFF). */
     if (lane == HELLO_LANE_INSTALL) {
         if (outlet->state == NET_OUTLET_OFF)
-            net_outlet_hurry(outlet); /* starts to connect */
+            net_outlet_connect_now(outlet); /* starts to connect */
         if (outlet->state != NET_OUTLET_BACKOFF)
             return outlet;
     }
@@ -512,12 +512,12 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
         return false;
 
     /* Choose the priority on that connection: only the frames with which nodes compare their clocks overtake others. */
-    enum net_lane queue = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
-    bool is_added = net_sendq_add_frame(&outlet->sendq, queue, kind, body, bulk_bytes_in_link(outlet, queue));
+    enum net_lane priority = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
+    bool is_added = net_sendq_add_frame(&outlet->sendq, priority, kind, body, bulk_bytes_in_link(outlet, priority));
     return record_sent_or_dropped(outlet, is_added);
 }
 
-bool net_is_sending(const struct net *net, node_id to)
+bool net_is_sending_install(const struct net *net, node_id to)
 {
     struct net_peer *peer = net_find_peer(net, to);
     if (peer == NULL)
@@ -599,10 +599,10 @@ void net_get_status(struct net *net, struct net_status *ret)
     mutex_unlock(&net->lock);
 
     ret->accepted = COUNT_GET(net->accepted);
-    ret->accept_refused = COUNT_GET(net->accept_refused);
+    ret->pending_evicted = COUNT_GET(net->pending_evicted);
     ret->garbage = COUNT_GET(net->garbage);
     ret->timeouts = COUNT_GET(net->timeouts);
-    ret->refused_there = COUNT_GET(net->refused_there);
+    ret->refused_by_peers = COUNT_GET(net->refused_by_peers);
     ret->certificate_expiry_s = net->tls == NULL ? 0 : net_tls_expiry_s(net->tls);
     for (unsigned i = 0; i < NET_REFUSALS; i++)
         ret->refused_here[i] = COUNT_GET(net->refused_here[i]);

@@ -170,7 +170,7 @@ MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane lane, c
 MUST_USE bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body);
 /* Returns whether INSTALL frames for the peer are still queued, or not yet acknowledged by its kernel. These frames
  * copy a slot's data to a replica that is far behind. Other frames do not count. */
-bool net_is_sending(const struct net *net, node_id to);
+bool net_is_sending_install(const struct net *net, node_id to);
 /* Sends everything added since the last call, in as few frames and writes as possible. */
 void net_flush(struct net *net);
 /* Result of net_probe. */
@@ -233,11 +233,11 @@ struct net_peer_status {
 struct net_status {
     struct net_peer_status peers[NET_MEMBERS_MAX]; /* ascending by id */
     uint32_t peers_count;
-    uint64_t accepted, accept_refused;   /* connections accepted, and those closed because too many awaited a HELLO */
+    uint64_t accepted, pending_evicted;  /* connections accepted, and those closed because too many awaited a HELLO */
     uint64_t garbage;                    /* connections closed because of invalid data */
     uint64_t timeouts;                   /* slow handshakes and silent connections */
     uint64_t refused_here[NET_REFUSALS]; /* handshakes refused by this node */
-    uint64_t refused_there;              /* handshakes refused by peers */
+    uint64_t refused_by_peers;           /* handshakes refused by peers */
     uint64_t certificate_expiry_s;       /* when the TLS certificate expires, as Unix time; 0: no TLS */
 };
 /* Copies the state and the statistics of the module and of each peer. */

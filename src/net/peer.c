@@ -9,7 +9,7 @@
  * table, and may bring a newer one. The owner is the user of this module (net->events).
  *
  * A peer has an outlet for each lane: MAIN is always connected, and INSTALL only while there are frames to send.
- * peer->in has the links that the peer made to this node. States of an outlet:
+ * peer->incoming has the links that the peer made to this node. States of an outlet:
  *
  *     BACKOFF -> RESOLVING (the host name) -> CONNECTING (tries each address) -> OPEN -> BACKOFF
  *
@@ -39,7 +39,7 @@ enum { WARN_FROM_MS = 400 };
 static void outlet_start(struct net_outlet *outlet);
 static void outlet_try_addresses(struct net_outlet *outlet);
 static void update_up_state(struct net_peer *peer, bool is_gone);
-static void note_hello(struct net_peer *peer, const struct hello *hello, uint16_t version);
+static void record_hello(struct net_peer *peer, const struct hello *hello, uint16_t version);
 
 static node_id peer_id_of(const struct net_outlet *outlet)
 {
@@ -74,9 +74,9 @@ static void outlet_back_off(struct net_outlet *outlet, const char *detail)
     bool has_failed_repeatedly = outlet->backoff_ms >= WARN_FROM_MS;
 
     /* The delay is random, so that nodes do not retry in step. */
-    struct rng rng = rng_of(net->random);
+    struct rng rng = rng_of(net->rng_state);
     uint64_t after_ms = rng_between(&rng, outlet->backoff_ms / 2, outlet->backoff_ms);
-    net->random = rng.state;
+    net->rng_state = rng.state;
     outlet->backoff_ms *= 2;
     if (outlet->backoff_ms > NET_BACKOFF_MAX_MS)
         outlet->backoff_ms = NET_BACKOFF_MAX_MS;
@@ -101,7 +101,7 @@ static void on_backoff_over(void *arg)
         outlet->state = NET_OUTLET_OFF;
 }
 
-void net_outlet_hurry(struct net_outlet *outlet)
+void net_outlet_connect_now(struct net_outlet *outlet)
 {
     if (outlet->state == NET_OUTLET_BACKOFF && !outlet->is_refused)
         net_timer_set(&outlet->timer, 0);
@@ -119,7 +119,7 @@ void net_outlet_hurry(struct net_outlet *outlet)
 static bool outlet_add_source_address(struct net_outlet *outlet)
 {
     const struct net_peer *peer = outlet->peer;
-    const struct net_link *in = peer->in[index_of_lane(HELLO_LANE_MAIN)];
+    const struct net_link *in = peer->incoming[index_of_lane(HELLO_LANE_MAIN)];
     struct net_addresses *list = &outlet->addresses;
     struct net_address source;
 
@@ -138,10 +138,10 @@ static bool outlet_add_source_address(struct net_outlet *outlet)
 }
 
 /* Returns whether there is an address to try after the current one. At the end of the list, it first tries to add
- * the address that the peer connects from. It does not advance address_at. */
-static bool outlet_has_next_address(struct net_outlet *outlet)
+ * the address that the peer connects from. It does not advance address_index. */
+static bool outlet_ensure_next_address(struct net_outlet *outlet)
 {
-    return outlet->address_at + 1 < outlet->addresses.count || outlet_add_source_address(outlet);
+    return outlet->address_index + 1 < outlet->addresses.count || outlet_add_source_address(outlet);
 }
 
 /* Continues outlet_start after the lookup of the host name. found is NULL if the lookup has failed. */
@@ -150,9 +150,9 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     struct net_outlet *outlet = arg;
     outlet->lookup = NULL;
 
-    /* After a failed lookup, the addresses of the last successful one (peer->known) are used. If there are none, the
+    /* After a failed lookup, the addresses of the last successful one (peer->last_resolved) are used. If there are none, the
      * last resort is the IP address from which the peer has connected to this node, if it has. */
-    if (found == NULL && outlet->peer->known.count == 0) {
+    if (found == NULL && outlet->peer->last_resolved.count == 0) {
         outlet->addresses.count = 0;
         if (outlet_add_source_address(outlet))
             outlet_try_addresses(outlet);
@@ -162,14 +162,14 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     }
 
     if (found != NULL) {
-        outlet->peer->known = *found;
+        outlet->peer->last_resolved = *found;
     } else {
         log_every(NET_WARN_MS, LOG_LEVEL_WARN, "net", "cannot resolve the name of a peer, trying its last addresses",
                   "peer=%" PRIu64 " detail=%s", peer_id_of(outlet), LOG_QUOTED(why->text));
     }
 
-    outlet->addresses = outlet->peer->known;
-    outlet->address_at = 0;
+    outlet->addresses = outlet->peer->last_resolved;
+    outlet->address_index = 0;
     outlet_try_addresses(outlet);
 }
 
@@ -180,7 +180,7 @@ static void outlet_start(struct net_outlet *outlet)
     enum err err = OK;
     struct why why = {0};
     outlet->is_refused = false;
-    outlet->address_at = 0;
+    outlet->address_index = 0;
     outlet->state = NET_OUTLET_RESOLVING;
 
     /* A host name starts a lookup, after which on_addresses continues. A numeric address needs none: outlet->addresses
@@ -246,7 +246,7 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
     struct net_link *link = outlet->link;
     struct why why;
     (void)why_set(&why, reply->err, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
-    COUNT(link->net->refused_there, 1);
+    COUNT(link->net->refused_by_peers, 1);
     log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "a peer refuses this node",
               "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(reply->err),
               LOG_QUOTED(why.text));
@@ -255,7 +255,7 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
      * address can lead to a node with another name. Then the peer has refused nothing, and its next address is tried at
      * once, if it has one. */
     bool has_expected_name = strcmp(reply->hello.name, outlet->peer->name) == 0;
-    outlet->is_refused = has_expected_name || !outlet_has_next_address(outlet);
+    outlet->is_refused = has_expected_name || !outlet_ensure_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
     /* is_by_peer tells the owner to trust the reason, even if it is "you were removed from the cluster". A node of
@@ -276,8 +276,8 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
 static void outlet_open(struct net_outlet *outlet, const struct hello_reply *reply)
 {
     struct net_peer *peer = outlet->peer;
-    note_hello(peer, &reply->hello, reply->version);
-    outlet->boot = reply->hello.boot;
+    record_hello(peer, &reply->hello, reply->version);
+    outlet->peer_boot_at_open = reply->hello.boot;
     net_link_open(outlet->link);
 
     outlet->state = NET_OUTLET_OPEN;
@@ -357,8 +357,8 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
     }
 
     /* The link never opened. Try the peer's next address, unless the handshake was refused. */
-    if (!outlet->is_refused && outlet_has_next_address(outlet)) {
-        outlet->address_at++;
+    if (!outlet->is_refused && outlet_ensure_next_address(outlet)) {
+        outlet->address_index++;
         outlet_try_addresses(outlet);
         return;
     }
@@ -374,7 +374,7 @@ static const struct net_link_owner outlet_callbacks = {
     .on_closed = on_outlet_closed,
 };
 
-/* Starts to connect to the peer, trying outlet->addresses from the index address_at on. Returns as soon as one attempt
+/* Starts to connect to the peer, trying outlet->addresses from the index address_index on. Returns as soon as one attempt
  * is under way; if that fails later, on_outlet_closed continues. If all fail at once, backs off. */
 static void outlet_try_addresses(struct net_outlet *outlet)
 {
@@ -383,8 +383,9 @@ static void outlet_try_addresses(struct net_outlet *outlet)
     outlet->state = NET_OUTLET_CONNECTING;
 
     /* At the end of the list, outlet_add_source_address may append one more: the IP that the peer connects from. */
-    for (; outlet->address_at < outlet->addresses.count || outlet_add_source_address(outlet); outlet->address_at++) {
-        const struct net_address *address = &outlet->addresses.items[outlet->address_at];
+    for (; outlet->address_index < outlet->addresses.count || outlet_add_source_address(outlet);
+         outlet->address_index++) {
+        const struct net_address *address = &outlet->addresses.items[outlet->address_index];
         if (net_link_connect(net, &outlet_callbacks, address, &outlet->link, &why) == OK) {
             outlet->link->outlet = outlet;
             outlet->link->peer = outlet->peer;
@@ -466,7 +467,7 @@ void net_peer_free(struct net_peer *peer)
 {
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         outlet_done(&peer->outlets[i]);
-        net_link_free(peer->in[i]);
+        net_link_free(peer->incoming[i]);
     }
     free(peer);
 }
@@ -494,7 +495,7 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
     /* The peer has moved. Discard the results of lookups of its old address, and connect to the new one. */
     mutex_lock(&peer->net->lock);
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
-    peer->known.count = 0;
+    peer->last_resolved.count = 0;
     mutex_unlock(&peer->net->lock);
     for (unsigned i = 0; i < NET_OUTLETS; i++)
         outlet_restart(&peer->outlets[i]);
@@ -516,8 +517,8 @@ void net_peer_reset(struct net_peer *peer)
     peer->has_nonce = false;
 
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
-        net_link_free(peer->in[i]);
-        peer->in[i] = NULL;
+        net_link_free(peer->incoming[i]);
+        peer->incoming[i] = NULL;
         outlet_restart(&peer->outlets[i]);
     }
 
@@ -536,7 +537,7 @@ static void update_up_state(struct net_peer *peer, bool is_gone)
 {
     struct net *net = peer->net;
     bool can_send = net_peer_outlet(peer, HELLO_LANE_MAIN)->state == NET_OUTLET_OPEN;
-    bool can_receive = peer->in[index_of_lane(HELLO_LANE_MAIN)] != NULL;
+    bool can_receive = peer->incoming[index_of_lane(HELLO_LANE_MAIN)] != NULL;
     atomic_store(&peer->status_can_send, can_send);
     atomic_store(&peer->status_can_receive, can_receive);
 
@@ -564,7 +565,7 @@ static void copy_text_or_clear(char *to, size_t size, struct bytes from)
 }
 
 /* Records in memory what the peer has said about itself in an accepted HELLO, and the protocol version in use. */
-static void note_hello(struct net_peer *peer, const struct hello *hello, uint16_t version)
+static void record_hello(struct net_peer *peer, const struct hello *hello, uint16_t version)
 {
     struct net *net = peer->net;
     COUNT_SET(peer->incarnation, hello->incarnation);
@@ -594,10 +595,10 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
 
     /* A new link replaces the old one, which the peer has given up. */
     enum hello_lane lane = hello->lane;
-    struct net_link *old_link = peer->in[index_of_lane(lane)];
-    peer->in[index_of_lane(lane)] = NULL;
+    struct net_link *old_link = peer->incoming[index_of_lane(lane)];
+    peer->incoming[index_of_lane(lane)] = NULL;
     net_link_free(old_link);
-    note_hello(peer, hello, version);
+    record_hello(peer, hello, version);
 
     struct hello_reply reply = {.err = OK, .version = version};
     net_fill_hello(peer->net, peer, lane, &reply.hello);
@@ -610,29 +611,29 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
     link->lane = lane;
     net_link_open(link);
 
-    /* Now the other direction. outlet->boot is the peer's start counter at the time when the outlet opened. If the peer
+    /* Now the other direction. outlet->peer_boot_at_open is the peer's start counter at the time when the outlet opened. If the peer
      * has restarted since, that link is dead, even if no error has shown it yet. */
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         struct net_outlet *outlet = &peer->outlets[i];
-        if (outlet->state == NET_OUTLET_OPEN && outlet->boot != COUNT_GET(peer->boot))
+        if (outlet->state == NET_OUTLET_OPEN && outlet->peer_boot_at_open != COUNT_GET(peer->boot))
             outlet_restart(outlet);
     }
 
     /* The peer is evidently running. If this node is waiting to reconnect to it, stop waiting. */
-    net_outlet_hurry(net_peer_outlet(peer, HELLO_LANE_MAIN));
+    net_outlet_connect_now(net_peer_outlet(peer, HELLO_LANE_MAIN));
 
     /* Frames may have been lost with an old MAIN link. The owner learns of that by seeing the peer go down and come up.
      * So update the state twice: first without the new link, which reports "down" if the peer was up, then with it. */
     if (lane == HELLO_LANE_MAIN)
         update_up_state(peer, /* is_gone */ is_restarted);
-    peer->in[index_of_lane(lane)] = link;
+    peer->incoming[index_of_lane(lane)] = link;
     update_up_state(peer, /* is_gone */ false);
 }
 
 void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why)
 {
-    assert(peer->in[index_of_lane(link->lane)] == link);
-    peer->in[index_of_lane(link->lane)] = NULL;
+    assert(peer->incoming[index_of_lane(link->lane)] == link);
+    peer->incoming[index_of_lane(link->lane)] = NULL;
     if (cause == NET_CLOSE_GARBAGE)
         COUNT(peer->garbage, 1);
 
@@ -641,8 +642,9 @@ void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum
 
     /* Warn at most once per second; log the other losses at debug level. */
     uint64_t skipped_warnings = 0;
-    enum log_level level =
-        log_gate_pass(&peer->lost_gate, NET_LOG_EVERY_MS, &skipped_warnings) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
+    enum log_level level = log_gate_pass(&peer->lost_link_log_gate, NET_LOG_EVERY_MS, &skipped_warnings)
+                               ? LOG_LEVEL_WARN
+                               : LOG_LEVEL_DEBUG;
     if (!is_idle_end && log_is_on(level, "net")) {
         log_write(level, "net", skipped_warnings, "lost the link from a peer",
                   " peer=%" PRIu64 " address=%s lane=%s detail=%s", peer->id, link->remote, lane_name(link->lane),

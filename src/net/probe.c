@@ -21,7 +21,7 @@ struct net_probe {
     uint64_t number;
     struct net_lookup *lookup; /* running lookup of the host name */
     struct net_addresses addresses;
-    unsigned address_at;
+    unsigned address_index;
     struct net_link *link; /* owned; NULL: none */
     struct net_timer timer;
     net_on_probed *on_done;
@@ -129,7 +129,7 @@ static void on_closed(struct net_link *link, enum net_close cause, const struct 
     probe->link = NULL;
     if (!probe->is_answered) {
         probe->why = *why;
-        probe->address_at++;
+        probe->address_index++;
         probe_try_addresses(probe);
     }
 }
@@ -141,12 +141,12 @@ static const struct net_link_owner probe_owner = {
     .on_closed = on_closed,
 };
 
-/* Starts to connect to the address at address_at. If that fails at once, goes on to the next address. Ends the probe
+/* Starts to connect to the address at address_index. If that fails at once, goes on to the next address. Ends the probe
  * if none is left. A later failure arrives in on_closed. */
 static void probe_try_addresses(struct net_probe *probe)
 {
-    for (; probe->address_at < probe->addresses.count; probe->address_at++) {
-        const struct net_address *address = &probe->addresses.items[probe->address_at];
+    for (; probe->address_index < probe->addresses.count; probe->address_index++) {
+        const struct net_address *address = &probe->addresses.items[probe->address_index];
         if (net_link_connect(probe->net, &probe_owner, address, &probe->link, &probe->why) == OK) {
             probe->link->arg = probe;
             return;

@@ -17,7 +17,7 @@ static void lane_init(struct net_sendq_lane *lane, enum frame_kind packets_kind,
 {
     *lane = (struct net_sendq_lane){.packets_kind = packets_kind, .max_bytes = max_bytes};
     buf_init(&lane->buf);
-    lane->tail_link = &lane->first;
+    lane->tail_link = &lane->first_sealed;
 }
 
 void net_sendq_init(struct net_sendq *sendq, size_t urgent_max_bytes, size_t bulk_max_bytes)
@@ -30,16 +30,16 @@ void net_sendq_clear(struct net_sendq *sendq)
 {
     for (unsigned i = 0; i < NET_LANES; i++) {
         struct net_sendq_lane *lane = &sendq->lanes[i];
-        while (lane->first != NULL) {
-            struct net_sealed *sealed = lane->first;
-            lane->first = sealed->next;
+        while (lane->first_sealed != NULL) {
+            struct net_sealed *sealed = lane->first_sealed;
+            lane->first_sealed = sealed->next;
             free(sealed->data);
             free(sealed);
         }
 
-        lane->tail_link = &lane->first;
+        lane->tail_link = &lane->first_sealed;
         lane->sealed_bytes = 0;
-        lane->is_open = false;
+        lane->has_open_frame = false;
         buf_done(&lane->buf);
     }
 }
@@ -57,9 +57,9 @@ size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane lane)
 /* Completes the frame to which packets are being added, if there is one. */
 static void lane_end_frame(struct net_sendq_lane *lane)
 {
-    if (lane->is_open) {
+    if (lane->has_open_frame) {
         packet_out_end(&lane->open_frame);
-        lane->is_open = false;
+        lane->has_open_frame = false;
     }
 }
 
@@ -75,7 +75,7 @@ static void lane_seal(struct net_sendq_lane *lane)
     sealed->data = buf_take(&lane->buf, &sealed->len);
 
     /* If these frames have to wait behind others, and much of their buffer is unused, shrink it to save memory. */
-    if (lane->first != NULL && capacity - sealed->len > sealed->len / 4)
+    if (lane->first_sealed != NULL && capacity - sealed->len > sealed->len / 4)
         sealed->data = alloc_resize(sealed->data, sealed->len, sizeof(*sealed->data));
 
     lane->sealed_bytes += sealed->len;
@@ -83,23 +83,23 @@ static void lane_seal(struct net_sendq_lane *lane)
     lane->tail_link = &sealed->next;
 }
 
-/* Returns whether new_bytes more fit within the lane's limit. already_bytes have left the queue but are not sent
+/* Returns whether new_bytes more fit within the lane's limit. bytes_in_link have left the queue but are not sent
  * yet; they count towards the limit too. */
-static bool lane_has_space(const struct net_sendq_lane *lane, size_t new_bytes, size_t already_bytes)
+static bool lane_has_space(const struct net_sendq_lane *lane, size_t new_bytes, size_t bytes_in_link)
 {
-    size_t used = lane->sealed_bytes + lane->buf.len + already_bytes;
+    size_t used = lane->sealed_bytes + lane->buf.len + bytes_in_link;
     return used < lane->max_bytes && new_bytes <= lane->max_bytes - used;
 }
 
 bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane_index, const struct raft_packet *packet,
-                          size_t already_bytes)
+                          size_t bytes_in_link)
 {
     struct net_sendq_lane *lane = &sendq->lanes[lane_index];
-    if (!lane_has_space(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, already_bytes))
+    if (!lane_has_space(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, bytes_in_link))
         return false;
 
     /* Add the packet to the open frame, if it fits. A frame is sealed once it has reached NET_FRAME_SOFT_BYTES. */
-    if (lane->is_open && packet_out_add(&lane->open_frame, packet)) {
+    if (lane->has_open_frame && packet_out_add(&lane->open_frame, packet)) {
         if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
             lane_seal(lane);
         return true;
@@ -114,17 +114,17 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane_index, con
         return false;
     }
 
-    lane->is_open = true;
+    lane->has_open_frame = true;
     if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
         lane_seal(lane);
     return true;
 }
 
 bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane_index, uint8_t kind, struct bytes body,
-                         size_t already_bytes)
+                         size_t bytes_in_link)
 {
     struct net_sendq_lane *lane = &sendq->lanes[lane_index];
-    if (!lane_has_space(lane, body.len + FRAME_HEADER_BYTES, already_bytes))
+    if (!lane_has_space(lane, body.len + FRAME_HEADER_BYTES, bytes_in_link))
         return false;
 
     lane_end_frame(lane); /* the new frame goes behind the open frame of packets, so that one must end first */
@@ -142,7 +142,7 @@ void net_sendq_seal(struct net_sendq *sendq)
 
 bool net_sendq_has_sealed(const struct net_sendq *sendq)
 {
-    return sendq->lanes[NET_URGENT].first != NULL || sendq->lanes[NET_BULK].first != NULL;
+    return sendq->lanes[NET_URGENT].first_sealed != NULL || sendq->lanes[NET_BULK].first_sealed != NULL;
 }
 
 /* Frees the memory that lane_move_first has handed to libevent. libevent calls it when it has written or discarded
@@ -156,10 +156,10 @@ static void free_moved(const void *data, size_t len, void *arg)
 /* Moves the first buffer in the lane's list of sealed frames to `out`, which will free it. Returns its size. */
 static size_t lane_move_first(struct net_sendq_lane *lane, struct evbuffer *out)
 {
-    struct net_sealed *sealed = lane->first;
-    lane->first = sealed->next;
-    if (lane->first == NULL)
-        lane->tail_link = &lane->first;
+    struct net_sealed *sealed = lane->first_sealed;
+    lane->first_sealed = sealed->next;
+    if (lane->first_sealed == NULL)
+        lane->tail_link = &lane->first_sealed;
     size_t len = sealed->len;
     lane->sealed_bytes -= len;
 
@@ -175,9 +175,9 @@ size_t net_sendq_move(struct net_sendq *sendq, struct evbuffer *out, size_t targ
     size_t initial_bytes = evbuffer_get_length(out);
     while (initial_bytes + moved_bytes < target_bytes) {
         struct net_sendq_lane *lane = &sendq->lanes[NET_URGENT];
-        if (lane->first == NULL)
+        if (lane->first_sealed == NULL)
             lane = &sendq->lanes[NET_BULK];
-        if (lane->first == NULL)
+        if (lane->first_sealed == NULL)
             break;
         moved_bytes += lane_move_first(lane, out);
     }

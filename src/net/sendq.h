@@ -21,10 +21,10 @@ struct net_sealed {
 struct net_sendq_lane {
     enum frame_kind packets_kind; /* the kind of the frames into which this lane puts packets */
     size_t max_bytes;
-    struct buf buf;                        /* frames that are not sealed yet */
-    struct packet_out open_frame;          /* incomplete frame at the end of buf */
-    bool is_open;                          /* there is an incomplete frame */
-    struct net_sealed *first, **tail_link; /* owned */
+    struct buf buf;               /* frames that are not sealed yet */
+    struct packet_out open_frame; /* incomplete frame at the end of buf */
+    bool has_open_frame;
+    struct net_sealed *first_sealed, **tail_link; /* owned */
     size_t sealed_bytes;
 };
 
@@ -39,13 +39,13 @@ void net_sendq_done(struct net_sendq *sendq);  /* frees the queue's memory */
 /* Bytes in the lane, sealed or not. */
 size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane lane);
 
-/* Adds a packet. Returns false if the lane is full, or the packet is larger than a frame. already_bytes is the amount
+/* Adds a packet. Returns false if the lane is full, or the packet is larger than a frame. bytes_in_link is the amount
  * of data that has left the queue but is not sent yet; it counts towards the lane's limit. */
 MUST_USE bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane, const struct raft_packet *packet,
-                                   size_t already_bytes);
+                                   size_t bytes_in_link);
 /* Adds a frame, like net_sendq_add_packet. Asserts that body is within frame_max_bytes(kind). */
 MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane, uint8_t kind, struct bytes body,
-                                  size_t already_bytes);
+                                  size_t bytes_in_link);
 
 /* Seals all frames: completes them, so that no more packets are added to them and net_sendq_move can take them. */
 void net_sendq_seal(struct net_sendq *sendq);

@@ -28,7 +28,7 @@ enum { URI_MAX_BYTES = 512, VERIFY_DEPTH_MAX = 4 };
 struct net_tls {
     char *authority_path, *certificate_path, *key_path, *cluster_id; /* owned */
     char *revoked_path;                                              /* owned; NULL: no revocation lists */
-    char self[NAME_SIZE];
+    char node_name[NAME_SIZE];
     struct mutex lock;
     SSL_CTX *context;  /* owned, under lock; sessions have references */
     uint64_t expiry_s; /* 0 before the first load; written under lock, and only by the loading thread */
@@ -56,15 +56,15 @@ static enum err explain_bad_file(struct why *why, const char *path, const char *
 
 /* ---- the names in a certificate ----------------------------------------------------------------- */
 
-/* Returns whether the certificate has the URI "lethe://CLUSTER_ID/NAME". If name is NULL, any name matches. ret_seen
+/* Returns whether the certificate has the URI "lethe://CLUSTER_ID/NAME". If name is NULL, any name matches. ret_seen_name
  * receives a node name that the certificate has for this cluster, or "". */
-static bool has_node_uri(X509 *certificate, const char *cluster_id, const char *name, char ret_seen[NAME_SIZE])
+static bool has_node_uri(X509 *certificate, const char *cluster_id, const char *name, char ret_seen_name[NAME_SIZE])
 {
     char prefix[URI_MAX_BYTES];
     size_t prefix_len = (size_t)snprintf(prefix, sizeof(prefix), "lethe://%s/", cluster_id);
     bool is_found = false;
     assert(prefix_len < sizeof(prefix));
-    ret_seen[0] = '\0';
+    ret_seen_name[0] = '\0';
 
     GENERAL_NAMES *alt_names =
         certificate == NULL ? NULL : X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
@@ -79,8 +79,8 @@ static bool has_node_uri(X509 *certificate, const char *cluster_id, const char *
         if (!has_prefix || !name_is_valid(bytes_of(uri + prefix_len, uri_len - prefix_len)))
             continue;
 
-        (void)snprintf(ret_seen, NAME_SIZE, "%.*s", (int)(uri_len - prefix_len), (const char *)uri + prefix_len);
-        is_found = name == NULL || strcmp(name, ret_seen) == 0;
+        (void)snprintf(ret_seen_name, NAME_SIZE, "%.*s", (int)(uri_len - prefix_len), (const char *)uri + prefix_len);
+        is_found = name == NULL || strcmp(name, ret_seen_name) == 0;
     }
     GENERAL_NAMES_free(alt_names);
     return is_found;
@@ -105,11 +105,11 @@ static int verify_own_certificate(SSL_CTX *context)
     STACK_OF(X509) *chain = NULL;
     SSL_CTX_get0_chain_certs(context, &chain);
 
-    X509_STORE_CTX *check = X509_STORE_CTX_new();
-    bool is_ready = check != NULL && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), own, chain) == 1;
-    bool is_good = is_ready && X509_verify_cert(check) == 1;
-    int fault = is_ready ? X509_STORE_CTX_get_error(check) : X509_V_ERR_OUT_OF_MEM;
-    X509_STORE_CTX_free(check);
+    X509_STORE_CTX *verifier = X509_STORE_CTX_new();
+    bool is_ready = verifier != NULL && X509_STORE_CTX_init(verifier, SSL_CTX_get_cert_store(context), own, chain) == 1;
+    bool is_good = is_ready && X509_verify_cert(verifier) == 1;
+    int fault = is_ready ? X509_STORE_CTX_get_error(verifier) : X509_V_ERR_OUT_OF_MEM;
+    X509_STORE_CTX_free(verifier);
     ERR_clear_error();
 
     /* A verification that fails without naming a fault must not count as a success. */
@@ -122,12 +122,12 @@ static int verify_own_certificate(SSL_CTX *context)
  * node, and be valid. */
 static enum err check_own_certificate(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
-    char seen[NAME_SIZE];
-    if (!has_node_uri(SSL_CTX_get0_certificate(context), tls->cluster_id, tls->self, seen)) {
+    char seen_name[NAME_SIZE];
+    if (!has_node_uri(SSL_CTX_get0_certificate(context), tls->cluster_id, tls->node_name, seen_name)) {
         return why_set(why, ERR_BAD_CONFIG,
                        "%s is not the certificate of this node: it must have the URI lethe://%s/%s as "
                        "a subject alternative name",
-                       tls->certificate_path, tls->cluster_id, tls->self);
+                       tls->certificate_path, tls->cluster_id, tls->node_name);
     }
 
     /* Expiry is the one fault that is only logged, because the node can still serve clients. But a reload must not
@@ -195,17 +195,17 @@ static int check_against_list(X509_CRL *list, X509 *certificate, X509 *authority
 }
 
 /* Checks whether a certificate in `chain` is revoked. Returns X509_V_OK or the first fault. In the chain, each
- * certificate is followed by the authority that has signed it. `check` supplies the revocation lists.
+ * certificate is followed by the authority that has signed it. `verifier` supplies the revocation lists.
  *
  * OpenSSL's own check looks at only one list for each authority name. But while an authority is being replaced, the old
  * and the new one may have the same name, and a list each. So this function looks at all lists with the name. */
-static int check_chain_against_lists(X509_STORE_CTX *check, STACK_OF(X509) * chain)
+static int check_chain_against_lists(X509_STORE_CTX *verifier, STACK_OF(X509) * chain)
 {
     int fault = X509_V_OK, count = sk_X509_num(chain);
     for (int at = 0; at < count && fault == X509_V_OK; at++) {
         X509 *certificate = sk_X509_value(chain, at);
         X509 *authority = sk_X509_value(chain, MIN(at + 1, count - 1)); /* the last one has signed itself */
-        STACK_OF(X509_CRL) *lists = X509_STORE_CTX_get1_crls(check, X509_get_issuer_name(certificate));
+        STACK_OF(X509_CRL) *lists = X509_STORE_CTX_get1_crls(verifier, X509_get_issuer_name(certificate));
 
         for (int i = 0; i < sk_X509_CRL_num(lists) && fault == X509_V_OK; i++)
             fault = check_against_list(sk_X509_CRL_value(lists, i), certificate, authority);
@@ -217,14 +217,14 @@ static int check_chain_against_lists(X509_STORE_CTX *check, STACK_OF(X509) * cha
 /* Adds the check for revocations to OpenSSL's verification. OpenSSL calls this for each certificate of a chain with
  * its own verdict, and last for the node's certificate, which has the depth 0. The whole chain is checked in that
  * last call. Returns 0 to reject the chain. */
-static int on_verify(int is_good, X509_STORE_CTX *check)
+static int on_verify(int is_good, X509_STORE_CTX *verifier)
 {
-    if (!is_good || X509_STORE_CTX_get_error_depth(check) != 0)
+    if (!is_good || X509_STORE_CTX_get_error_depth(verifier) != 0)
         return is_good;
 
-    int fault = check_chain_against_lists(check, X509_STORE_CTX_get0_chain(check));
+    int fault = check_chain_against_lists(verifier, X509_STORE_CTX_get0_chain(verifier));
     if (fault != X509_V_OK)
-        X509_STORE_CTX_set_error(check, fault);
+        X509_STORE_CTX_set_error(verifier, fault);
     return fault == X509_V_OK;
 }
 
@@ -298,7 +298,7 @@ enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id,
     bool has_lists = files->revoked != NULL && files->revoked[0] != '\0';
     tls->revoked_path = has_lists ? alloc_string(files->revoked) : NULL;
     tls->cluster_id = alloc_string(cluster_id);
-    (void)snprintf(tls->self, sizeof(tls->self), "%s", node_name);
+    (void)snprintf(tls->node_name, sizeof(tls->node_name), "%s", node_name);
     mutex_init(&tls->lock);
 
     enum err err = new_context(tls, &tls->context, why);
@@ -328,19 +328,19 @@ void net_tls_close(struct net_tls *tls)
 
 enum err net_tls_reload(struct net_tls *tls, struct why *why)
 {
-    SSL_CTX *fresh = NULL;
-    enum err err = new_context(tls, &fresh, why);
+    SSL_CTX *fresh_context = NULL;
+    enum err err = new_context(tls, &fresh_context, why);
     if (err != OK)
         return err;
 
     /* Open sessions have their own references to the old context, so it can be freed here. */
-    uint64_t expiry_s = expiry_of(SSL_CTX_get0_certificate(fresh));
+    uint64_t expiry_s = expiry_of(SSL_CTX_get0_certificate(fresh_context));
     mutex_lock(&tls->lock);
-    SSL_CTX *before = tls->context;
-    tls->context = fresh;
+    SSL_CTX *old_context = tls->context;
+    tls->context = fresh_context;
     tls->expiry_s = expiry_s;
     mutex_unlock(&tls->lock);
-    SSL_CTX_free(before);
+    SSL_CTX_free(old_context);
 
     log_info("net", "reloaded the certificate for peers", "expiry=%" PRIu64, expiry_s);
     return OK;
@@ -375,14 +375,14 @@ struct ssl_st *net_tls_session(struct net_tls *tls)
 
 enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *name, struct why *why)
 {
-    char seen[NAME_SIZE];
-    if (has_node_uri(SSL_get0_peer_certificate(session), tls->cluster_id, name, seen))
+    char seen_name[NAME_SIZE];
+    if (has_node_uri(SSL_get0_peer_certificate(session), tls->cluster_id, name, seen_name))
         return OK;
 
-    /* has_node_uri has left in `seen` the name of another node of this cluster, or "" if the certificate names none. */
-    if (seen[0] != '\0')
+    /* has_node_uri has left in `seen_name` the name of another node of this cluster, or "" if the certificate names none. */
+    if (seen_name[0] != '\0')
         return why_set(why, ERR_WRONG_IDENTITY,
-                       "node %s has the certificate of node %s: each node needs its own name in it", name, seen);
+                       "node %s has the certificate of node %s: each node needs its own name in it", name, seen_name);
     return why_set(why, ERR_WRONG_IDENTITY,
                    "its certificate is not for a node of cluster '%s': it must have a URI such as "
                    "lethe://%s/NAME as a subject alternative name",
@@ -404,10 +404,10 @@ bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why 
     (void)X509_STORE_up_ref(store);
     mutex_unlock(&tls->lock);
 
-    X509_STORE_CTX *check = X509_STORE_CTX_new();
-    bool is_ready = check != NULL && X509_STORE_CTX_init(check, store, NULL, NULL) == 1;
-    bool is_revoked = is_ready && check_chain_against_lists(check, chain) == X509_V_ERR_CERT_REVOKED;
-    X509_STORE_CTX_free(check);
+    X509_STORE_CTX *verifier = X509_STORE_CTX_new();
+    bool is_ready = verifier != NULL && X509_STORE_CTX_init(verifier, store, NULL, NULL) == 1;
+    bool is_revoked = is_ready && check_chain_against_lists(verifier, chain) == X509_V_ERR_CERT_REVOKED;
+    X509_STORE_CTX_free(verifier);
     X509_STORE_free(store);
     ERR_clear_error();
 

@@ -29,14 +29,14 @@ struct loaded_slot {
     struct raft_boot boot;
     struct raft_trail_run *term_starts; /* the first index of each term in the log */
     uint32_t term_starts_count, term_starts_capacity;
-    uint32_t *sizes; /* payload sizes of the entries that are not applied yet */
-    uint32_t sizes_count, sizes_capacity;
+    uint32_t *unapplied_sizes; /* payload sizes of the entries that are not applied yet */
+    uint32_t unapplied_sizes_count, unapplied_sizes_capacity;
     struct raft_config_at *configs;
     uint32_t configs_count, configs_capacity;
     struct raft_config_at *unapplied_configs; /* configurations in log entries that are not applied yet */
     uint32_t unapplied_configs_count, unapplied_configs_capacity;
-    bool is_removed;          /* boot.install is the marker of a removed replica */
-    struct store_value value; /* buffer for reads of the store */
+    bool is_removed; /* boot.install is the marker of a removed replica */
+    struct store_value read_buffer;
 };
 
 /* Sets why to "slot N: <what> at index N: <error>", and returns err. */
@@ -50,7 +50,7 @@ static enum err read_term(struct node *node, slot_id slot, raft_index index, str
                           struct why *why)
 {
     struct raftlog_entry row;
-    enum err err = store_get_entry(node->store, slot, index, &loaded->value, &row);
+    enum err err = store_get_entry(node->store, slot, index, &loaded->read_buffer, &row);
     if (err != OK)
         return slot_error(slot, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "no readable log entry", index, why);
 
@@ -113,7 +113,7 @@ static raft_index last_applied_or_base(const struct loaded_slot *loaded)
 
 /* If the entry, which is not applied yet, is a Raft configuration, decodes it and adds it to
  * loaded->unapplied_configs. */
-static enum err note_unapplied_config(struct loaded_slot *loaded, const struct raftlog_entry *entry, struct why *why)
+static enum err collect_if_config(struct loaded_slot *loaded, const struct raftlog_entry *entry, struct why *why)
 {
     if (entry->kind != RAFT_ENTRY_CONFIG)
         return OK;
@@ -136,9 +136,10 @@ static enum err read_unapplied_entries(struct node *node, slot_id slot, struct l
     enum err decode_err = OK;
     while (decode_err == OK && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
-        decode_err = note_unapplied_config(loaded, row, why);
-        loaded->sizes = alloc_grow(loaded->sizes, loaded->sizes_count, &loaded->sizes_capacity, sizeof(uint32_t));
-        loaded->sizes[loaded->sizes_count++] = (uint32_t)row->payload.len;
+        decode_err = collect_if_config(loaded, row, why);
+        loaded->unapplied_sizes = alloc_grow(loaded->unapplied_sizes, loaded->unapplied_sizes_count,
+                                             &loaded->unapplied_sizes_capacity, sizeof(uint32_t));
+        loaded->unapplied_sizes[loaded->unapplied_sizes_count++] = (uint32_t)row->payload.len;
         next_index++;
     }
     enum err err = store_iter_done(iter);
@@ -260,8 +261,8 @@ static enum err load_configs(struct node *node, struct group *group, struct load
 static enum err read_install_marker(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     struct bytes bytes;
-    enum err err =
-        store_get_slot_value(node->store, /* snapshot */ NULL, slot, STORE_SLOT_INSTALLING, &loaded->value, &bytes);
+    enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, slot, STORE_SLOT_INSTALLING,
+                                        &loaded->read_buffer, &bytes);
     if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
         return OK;
 
@@ -284,8 +285,8 @@ static enum err read_install_marker(struct node *node, slot_id slot, struct load
 static enum err read_quarantine_mark(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     struct bytes bytes;
-    enum err err =
-        store_get_slot_value(node->store, /* snapshot */ NULL, slot, STORE_SLOT_QUARANTINE, &loaded->value, &bytes);
+    enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, slot, STORE_SLOT_QUARANTINE,
+                                        &loaded->read_buffer, &bytes);
     if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
         return OK;
     if (err != OK)
@@ -304,7 +305,7 @@ static enum err read_restore_mark(struct node *node, struct group *group, struct
 {
     struct bytes bytes;
     enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, group->slot, STORE_SLOT_RESTORED,
-                                        &loaded->value, &bytes);
+                                        &loaded->read_buffer, &bytes);
     group->awaits_expiry_after_restore = err == OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return slot_error(group->slot, err, "cannot read the mark of a restore", /* index */ 0, why);
@@ -422,7 +423,7 @@ static void create_core(struct node *node, struct group *group, const struct nod
 
     loaded->boot.trail = loaded->term_starts;
     loaded->boot.trail_count = loaded->term_starts_count;
-    loaded->boot.sizes = loaded->sizes;
+    loaded->boot.sizes = loaded->unapplied_sizes;
     loaded->boot.configs = loaded->configs;
     loaded->boot.configs_count = loaded->configs_count;
     group->raft = raft_new(&options, &loaded->boot);
@@ -461,7 +462,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
                            struct store_batch *batch, struct why *why)
 {
     struct loaded_slot loaded = {0};
-    store_value_init(&loaded.value);
+    store_value_init(&loaded.read_buffer);
 
     /* The order matters: read_unapplied_entries may shorten the log and finds the configurations in it, load_configs
      * may move the base of the log, and find_term_starts needs the final bounds. */
@@ -496,9 +497,9 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         group_mark_stats_stale(group);
     }
 
-    store_value_done(&loaded.value);
+    store_value_done(&loaded.read_buffer);
     free(loaded.term_starts);
-    free(loaded.sizes);
+    free(loaded.unapplied_sizes);
     free(loaded.configs);
     free(loaded.unapplied_configs);
     return err;

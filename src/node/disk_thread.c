@@ -21,7 +21,7 @@
 #include "wire/command.h"
 
 /* The loop may run jobs below this size itself. For larger jobs, the cost of waking the disk thread is negligible. */
-enum { SHORT_BYTES = 64 << 10 };
+enum { SHORT_JOB_BYTES = 64 << 10 };
 
 /* Time that a job may spend on reading log entries from the disk; it leaves the remaining entries to the next job.
  * After a restart there can be millions, and disk_watch would mistake such a long job for a write that hangs. */
@@ -136,17 +136,17 @@ static enum err try_apply_entry(struct node *node, slot_id slot, struct disk_ent
     return would_wait && err == ERR_CORRUPT ? ERR_WOULD_WAIT : err;
 }
 
-/* Stops the run before entries[at], so that the loop parks the rest. Also loads the first few of those from the
+/* Stops the run before entries[applied_count], so that the loop parks the rest. Also loads the first few of those from the
  * log, because the loop needs their commands to prefetch their rows. */
-static enum err stop_run_for_parking(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
-                                     struct log_reads *reads, struct why *why)
+static enum err stop_run_for_parking(struct node *node, struct disk_entry *entries, struct disk_run *run,
+                                     uint32_t applied_count, struct log_reads *reads, struct why *why)
 {
     enum err err = OK;
-    run->unapplied_count = run->count - at;
-    run->count = at;
+    run->unapplied_count = run->count - applied_count;
+    run->count = applied_count;
 
-    uint32_t end = at + MIN(run->unapplied_count, (uint32_t)NODE_PREFETCH_ENTRIES);
-    for (uint32_t i = at; err == OK && i < end && has_time_to_load(reads, &entries[i]); i++)
+    uint32_t prefetch_end = applied_count + MIN(run->unapplied_count, (uint32_t)NODE_PREFETCH_ENTRIES);
+    for (uint32_t i = applied_count; err == OK && i < prefetch_end && has_time_to_load(reads, &entries[i]); i++)
         err = load_entry(node, run->slot, &entries[i], reads, why);
     return err;
 }
@@ -417,7 +417,7 @@ bool node_disk_is_short(const struct node_disk_job *job)
     bool rewrites_log = job->write.moved_slot_plus_1 != 0 || job->write.renews_log || job->write.continues_renewal;
     if (job->has_install || rewrites_log || job->apply.reads_log)
         return false;
-    return job->apply.bytes < SHORT_BYTES && store_batch_bytes(job->write.batch) < SHORT_BYTES;
+    return job->apply.bytes < SHORT_JOB_BYTES && store_batch_bytes(job->write.batch) < SHORT_JOB_BYTES;
 }
 
 bool node_disk_run(struct node_disk_job *job)

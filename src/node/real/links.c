@@ -251,7 +251,7 @@ bool links_send_frame(void *arg, node_id to, uint8_t kind, struct bytes body)
 bool links_is_sending(void *arg, node_id to)
 {
     struct real *real = arg;
-    return real->net != NULL && net_is_sending(real->net, to);
+    return real->net != NULL && net_is_sending_install(real->net, to);
 }
 
 void links_flush(void *arg)

@@ -502,7 +502,7 @@ START_TEST(a_node_does_not_connect_to_itself)
     rig_start(&rig);
     rig_member(&rig, 2, rig.address);
     uint64_t deadline_ms = clock_mono_ms() + UNIT_WAIT_MS;
-    while (rig_status(&rig).refused_here[NET_REFUSAL_SELF] == 0 || rig_status(&rig).refused_there == 0) {
+    while (rig_status(&rig).refused_here[NET_REFUSAL_SELF] == 0 || rig_status(&rig).refused_by_peers == 0) {
         ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
         usleep(1000);
     }
@@ -544,7 +544,7 @@ START_TEST(a_copied_data_directory_is_refused)
     rig_start(&copy);
     rig_member(&copy, 1, rigs[0].address);
     uint64_t deadline_ms = clock_mono_ms() + UNIT_WAIT_MS;
-    while (rig_status(&copy).refused_there == 0) {
+    while (rig_status(&copy).refused_by_peers == 0) {
         ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
         usleep(1000);
     }
@@ -797,9 +797,9 @@ static int bound_elsewhere(uint16_t port)
 static void know_two_addresses(void *arg)
 {
     struct net_peer *peer = ((struct rig *)arg)->net->peers[0];
-    ck_assert(net_address_of_caller("127.0.0.1:1", peer->address, &peer->known.items[0]));
-    peer->known.items[1] = peer->known.items[0];
-    peer->known.count = 2;
+    ck_assert(net_address_of_caller("127.0.0.1:1", peer->address, &peer->last_resolved.items[0]));
+    peer->last_resolved.items[1] = peer->last_resolved.items[0];
+    peer->last_resolved.count = 2;
 }
 
 /* The name of node 2 still leads to one or two addresses that node 3 has now. */

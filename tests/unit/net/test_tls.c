@@ -94,7 +94,7 @@ START_TEST(strangers_are_refused)
     }
     ck_assert_uint_eq(rig_status(&rig).peers[0].boot, 0);
     ck_assert_uint_eq(rig_status(&rig).garbage, 0);
-    ck_assert_uint_eq(rig_status(&rig).refused_there, 0); /* no node listens at this address */
+    ck_assert_uint_eq(rig_status(&rig).refused_by_peers, 0); /* no node listens at this address */
     /* Plain text instead of TLS. */
     struct raw plain;
     raw_connect(&plain, net_port(rig.net));

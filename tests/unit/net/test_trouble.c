@@ -275,7 +275,7 @@ START_TEST(idle_connections_do_not_keep_a_peer_out)
     rig_join(rigs, 2);
     rig_wait_up(&rigs[0], 2, true);
     rig_wait_up(&rigs[1], 1, true);
-    ck_assert_uint_gt(rig_status(&rigs[0]).accept_refused, 10);
+    ck_assert_uint_gt(rig_status(&rigs[0]).pending_evicted, 10);
     for (unsigned i = 0; i < COUNT; i++)
         raw_close(&many[i]);
     rig_stop_all(rigs, 2);
@@ -361,7 +361,7 @@ static void send_install(void *arg)
 static void look_at_install(void *arg)
 {
     struct installing *installing = arg;
-    installing->is_sending = net_is_sending(installing->net, 2);
+    installing->is_sending = net_is_sending_install(installing->net, 2);
 }
 
 START_TEST(installs_to_a_slow_reader_count_as_being_sent)
