@@ -95,14 +95,16 @@ struct net_peer {
 struct net_peer *net_peer_new(struct net *net, const struct net_member *member, bool is_newer);
 /* Closes the peer's links without callbacks, and frees the peer. */
 void net_peer_free(struct net_peer *peer);
-/* Updates the peer from its member table entry. Reconnects at once if the address has changed. */
+/* Updates the peer from its member table entry. Reconnects at once if the entry has another address or another data
+ * directory. */
 void net_peer_update(struct net_peer *peer, const struct net_member *member);
 /* Begins to connect to the peer, as soon as the loop runs. */
 void net_peer_start(struct net_peer *peer);
 /* Discards the peer's known incarnation, start counter and nonce, closes all connections with it, and reconnects. */
 void net_peer_reset(struct net_peer *peer);
 /* Attaches an accepted link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
- * lane. `version` is the protocol version that the link will use. */
+ * lane. Also reconnects this node's own links to the peer if needed, and reports the peer as down or up. `version` is
+ * the protocol version that the link will use. */
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello,
                               uint16_t version);
 /* Called when a link that the peer made to this node has closed. Removes it from peer->incoming and logs the loss. If it was
@@ -166,8 +168,8 @@ struct net {
     struct list probes;     /* probe.c */
     struct list links;      /* all links; owns those without a peer */
     uint32_t pending_count; /* accepted connections without a valid HELLO */
-    uint64_t checked_ms;
-    uint64_t rng_state; /* for random delays */
+    uint64_t checked_ms;    /* when check_links last ran */
+    uint64_t rng_state;     /* for random delays */
     struct mutex lock;
     /* The loop writes these under lock and reads them without. */
     struct net_peer *peers[NET_MEMBERS_MAX]; /* owned, ascending by id */

@@ -18,7 +18,8 @@
 #include "net/inner.h"
 #include "sys/log.h"
 
-/* Completes the reply with this node's HELLO, sends it, and ends the link. */
+/* Completes the reply with this node's HELLO, sends it, and ends the link. The link will carry no traffic, so the HELLO
+ * names no receiver, and always has the lane MAIN. */
 static void reply_and_close(struct net_link *link, struct hello_reply reply)
 {
     net_fill_hello(link->net, /* to */ NULL, HELLO_LANE_MAIN, &reply.hello);
@@ -122,6 +123,7 @@ static void on_incoming_closed(struct net_link *link, enum net_close cause, cons
         log_every(NET_LOG_EVERY_MS, LOG_LEVEL_WARN, "net", "closing a connection that sent invalid data",
                   "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
     } else if (cause == NET_CLOSE_REFUSED && why->err == ERR_WRONG_IDENTITY && link->state == NET_LINK_CONNECTING) {
+        /* An accepted link is CONNECTING only during its TLS handshake. */
         log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "refusing a connection without a valid certificate",
                   "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
     }
@@ -271,11 +273,12 @@ enum err net_listen_start(struct net *net, const char *listen, struct why *why)
     if (err != OK)
         return err;
 
-    /* For an empty host, try one socket for both IPv6 and IPv4. Otherwise libevent binds the address. */
+    /* For an empty host, try one socket for both IPv6 and IPv4. If there is a host, or that attempt fails, fd is -1,
+     * and libevent creates and binds the socket. */
     unsigned flags = LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC | LEV_OPT_REUSEABLE;
     struct event_base *base = net_loop_base(net->loop);
     int fd = text[0] == ':' ? bind_dual_stack(&address) : -1;
-    errno = 0;
+    errno = 0; /* so that the message below cannot show an error of bind_dual_stack */
     if (fd >= 0) {
         net->listener = evconnlistener_new(base, on_accept, net, flags, NET_BACKLOG, fd);
         if (net->listener == NULL)

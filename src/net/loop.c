@@ -172,11 +172,11 @@ void net_loop_free(struct net_loop *loop)
     free(loop);
 }
 
-/* Handles one batch of events. Without EVLOOP_ONCE, libevent would continue while any socket has data, and no turn
- * would run. */
+/* Handles one batch of events. If none is ready and may_wait is set, first waits for one. Without EVLOOP_ONCE, libevent
+ * would continue while any socket has data, and no turn would run. */
 static void loop_poll(struct net_loop *loop, bool may_wait)
 {
-    loop->may_have_more_input = false;
+    loop->may_have_more_input = false; /* a read callback may set it again (net_loop_poll_again) */
     int result = event_base_loop(loop->base, EVLOOP_ONCE | (may_wait ? 0 : EVLOOP_NONBLOCK));
     assert(result >= 0);
 }
@@ -187,6 +187,7 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
     uint64_t now_ms = clock_mono_ms();
     if (deadline_ms > now_ms) {
         uint64_t left_ms = deadline_ms - now_ms;
+        /* The deadline may be UINT64_MAX, for "none". Waking up early only causes an extra turn. */
         left_ms = MIN(left_ms, SLEEP_MAX_MS);
         struct timeval left = {(time_t)(left_ms / 1000), (suseconds_t)(left_ms % 1000 * 1000)};
         (void)event_add(loop->deadline_event, &left);
@@ -238,6 +239,9 @@ void net_loop_stand_in(struct net_loop *loop, const atomic_bool *is_back)
 {
     thread_claim(&loop->owner);
     block_sigpipe();
+
+    /* Unlike net_loop_run, ignore requests to stop: only the loop's own thread ends the loop. That thread also takes
+     * loop->owner back, in net_loop_resume. */
     while (!atomic_load(is_back)) {
         run_jobs(loop);
         uint64_t deadline_ms = loop->on_turn(loop->arg);

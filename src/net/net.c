@@ -53,8 +53,8 @@ static void check_links(struct net *net)
 {
     uint64_t now_ms = clock_mono_ms();
     uint64_t elapsed_ms = now_ms - net->checked_ms;
-    /* If this check is far overdue, this process was suspended, and its peers only seem silent: their data is still
-     * unread. The links discount that time. */
+    /* This function should run every NET_CHECK_MS. If it is far overdue, this process was suspended, and its peers only
+     * seem silent: their data is still unread. So the delay, pause_ms, does not count towards any timeout. */
     uint64_t pause_ms = elapsed_ms > 3 * NET_CHECK_MS ? elapsed_ms - NET_CHECK_MS : 0;
     net->checked_ms = now_ms;
 
@@ -90,8 +90,8 @@ static void close_idle_install_link(struct net_peer *peer, uint64_t now_ms)
 
 static void drop_peer(struct net *net, uint32_t at);
 
-/* Looks after the newer peers: nodes of this cluster that have connected although this node's member table lacks them.
- * They are kept only while they are connected. */
+/* Handles the newer peers: nodes of this cluster that have connected although this node's member table lacks them.
+ * Reports those that are still connected to on_contacted, and drops the others. */
 static void check_newer_peers(struct net *net)
 {
     /* Go backwards, because dropping a peer moves those after it. */
@@ -396,6 +396,7 @@ struct net_peer *net_add_newer_peer(struct net *net, const struct hello *hello)
     if (hello->peer_address.len >= sizeof(member.address) || is_name_of_removed(net, hello->name))
         return NULL;
 
+    /* Make up a table entry from the HELLO. `member` was zeroed, so the address ends with a NUL. */
     memcpy(member.name, hello->name, NAME_SIZE);
     memcpy(member.address, hello->peer_address.data, hello->peer_address.len);
     return add_peer(net, &member, /* is_newer */ true);
@@ -410,6 +411,8 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
     for (uint32_t at = net->peers_count; at > 0; at--) {
         struct net_peer *peer = net->peers[at - 1];
         const struct net_member *member = find_member(members, count, peer->id);
+        /* The name must match too. A node without a cluster uses provisional ids, so the new table may give this id to
+         * another node. */
         bool is_member = member != NULL && !member->is_removed && strcmp(member->name, peer->name) == 0;
 
         /* A peer with is_newer has connected while the old table lacked it, so its handshake was not checked against a
@@ -461,7 +464,7 @@ static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum h
      * so it must queue data meanwhile. It refuses data only in the pause after a failed attempt (BACKOFF). */
     if (lane == HELLO_LANE_INSTALL) {
         if (outlet->state == NET_OUTLET_OFF)
-            net_outlet_connect_now(outlet); /* starts to connect */
+            net_outlet_connect_now(outlet); /* if that fails at once, the state becomes BACKOFF */
         if (outlet->state != NET_OUTLET_BACKOFF)
             return outlet;
     }

@@ -9,7 +9,7 @@
  *
  * Thread: the one that runs options.loop, unless a function says otherwise; before that loop starts and after it has
  * ended, any one thread. Callbacks run in the loop's thread, and never inside a function below, except on_peer_down
- * inside net_set_members. */
+ * inside net_set_members and net_set_identity. */
 #ifndef NET_NET_H
 #define NET_NET_H
 
@@ -144,8 +144,8 @@ MUST_USE enum err net_start(const struct net_options *options, struct net **ret_
 /* Closes all connections without callbacks. Unsent data is lost. Must not be called from a callback. net may be
  * NULL. */
 void net_stop(struct net *net);
-/* Reads the TLS files again, for new connections. Errors are those of net_start, and change nothing. Does nothing
- * without TLS. Thread: any */
+/* Reads the TLS files again, for new connections. Open connections are closed only if their certificate is now revoked.
+ * Errors are those of net_start, and change nothing. Does nothing without TLS. Thread: any */
 MUST_USE enum err net_reload(struct net *net, struct why *why);
 uint16_t net_port(const struct net *net); /* port of the listener. Thread: any */
 
@@ -237,8 +237,8 @@ struct net_status {
     uint64_t garbage;                    /* connections closed because of invalid data */
     uint64_t timeouts;                   /* slow handshakes and silent connections */
     uint64_t refused_here[NET_REFUSALS]; /* handshakes refused by this node */
-    uint64_t refused_by_peers;           /* handshakes refused by peers */
-    uint64_t certificate_expiry_s;       /* when the TLS certificate expires, as Unix time; 0: no TLS */
+    uint64_t refused_by_peers;
+    uint64_t certificate_expiry_s; /* when the TLS certificate expires, as Unix time; 0: no TLS */
 };
 /* Copies the state and the statistics of the module and of each peer. */
 void net_get_status(struct net *net, struct net_status *ret);

@@ -137,14 +137,15 @@ static bool outlet_add_source_address(struct net_outlet *outlet)
     return true;
 }
 
-/* Returns whether there is an address to try after the current one. At the end of the list, it first tries to add
- * the address that the peer connects from. It does not advance address_index. */
+/* Returns whether there is an address to try after the current one. If the list has none, tries to append the address
+ * that the peer connects from. Does not advance address_index. */
 static bool outlet_ensure_next_address(struct net_outlet *outlet)
 {
     return outlet->address_index + 1 < outlet->addresses.count || outlet_add_source_address(outlet);
 }
 
-/* Continues outlet_start after the lookup of the host name. found is NULL if the lookup has failed. */
+/* Called when the lookup of the peer's host name has ended. Chooses the addresses to try, and begins to connect. If the
+ * lookup has failed, `found` is NULL and `why` has the reason. */
 static void on_addresses(const struct net_addresses *found, const struct why *why, void *arg)
 {
     struct net_outlet *outlet = arg;
@@ -153,7 +154,7 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     /* After a failed lookup, the addresses of the last successful one (peer->last_resolved) are used. If there are none, the
      * last resort is the IP address from which the peer has connected to this node, if it has. */
     if (found == NULL && outlet->peer->last_resolved.count == 0) {
-        outlet->addresses.count = 0;
+        outlet->addresses.count = 0; /* outlet_start has already set address_index to 0 */
         if (outlet_add_source_address(outlet))
             outlet_try_addresses(outlet);
         else
@@ -251,21 +252,21 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
               "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(reply->err),
               LOG_QUOTED(why.text));
 
-    /* Normally the peer itself has refused. Then is_refused makes on_outlet_closed wait for backoff_ms. But an outdated
-     * address can lead to a node with another name. Then the peer has refused nothing, and its next address is tried at
-     * once, if it has one. */
+    /* Choose what on_outlet_closed does next: with is_refused it backs off, and without it tries the next address.
+     * Another address helps only if this one was outdated and led to a node with another name. Whenever the back-off
+     * comes, use the longest, because a quick retry would only be refused again. */
     bool has_expected_name = strcmp(reply->hello.name, outlet->peer->name) == 0;
     outlet->is_refused = has_expected_name || !outlet_ensure_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
-    /* is_by_peer tells the owner to trust the reason, even if it is "you were removed from the cluster". A node of
-     * another cluster must not have that power, so its refusal is reported as if this node had refused it. */
+    /* The owner acts on a refusal that is reported with is_by_peer, even on "you were removed from the cluster". A node
+     * of another cluster must not have that power, so its refusal is reported without the flag. */
     bool is_by_peer = is_from_own_cluster(link->net, &reply->hello);
     net_report_refused(link->net, outlet->peer->id, is_by_peer, reply->err, why.text);
 
     /* A restore from a backup creates a new cluster, a "relative" of the old one. Only one of them may serve clients.
-     * So tell the owner if the refusing node belongs to a relative of this cluster. That node's `standing` helps
-     * to decide which cluster stops. */
+     * So tell the owner if the refusing node belongs to a relative of this cluster. The owner compares the
+     * `standing` of both clusters (wire/identity.h) to decide which one stops. */
     const struct net_events *events = &link->net->events;
     if (events->on_relative != NULL && net_greet_is_relative(link, &reply->hello))
         events->on_relative(outlet->peer->id, &reply->hello.identity, reply->hello.standing, events->arg);
@@ -282,7 +283,7 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
 
     outlet->state = NET_OUTLET_OPEN;
     outlet->opened_ms = outlet->used_ms = clock_mono_ms();
-    outlet->next_warning_ms = 0;
+    outlet->next_warning_ms = 0; /* a warning about an earlier outage must not suppress the next one */
     COUNT(peer->connects, 1);
     log_info("net", "connected to a peer", "peer=%" PRIu64 " address=%s lane=%s", peer_id_of(outlet),
              outlet->link->remote, lane_name(outlet->lane));
@@ -397,8 +398,9 @@ static void outlet_try_addresses(struct net_outlet *outlet)
     outlet_back_off(outlet, why.text);
 }
 
-/* Drops the connection to a peer that has restarted or moved, without waiting for an error. A MAIN outlet reconnects at
- * once, and an INSTALL outlet when it next has frames to send. */
+/* Closes the outlet's link, or cancels its attempt to connect, and discards its send queue. A MAIN outlet reconnects at
+ * once, and an INSTALL outlet when it next has frames to send. Used when the link is obsolete, for example because the
+ * peer has restarted or moved. The caller must then call update_up_state. */
 static void outlet_restart(struct net_outlet *outlet)
 {
     net_address_cancel(outlet->lookup);
@@ -568,6 +570,7 @@ static void copy_text_or_clear(char *to, size_t size, struct bytes from)
 static void record_hello(struct net_peer *peer, const struct hello *hello, uint16_t version)
 {
     struct net *net = peer->net;
+    /* Later handshakes are checked against these values, to detect a replaced or outdated data directory. */
     COUNT_SET(peer->incarnation, hello->incarnation);
     COUNT_SET(peer->boot, hello->boot);
     memcpy(peer->nonce, hello->nonce, sizeof(peer->nonce));
@@ -591,6 +594,7 @@ static void record_hello(struct net_peer *peer, const struct hello *hello, uint1
 
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
 {
+    /* Compare the start counters now, because record_hello overwrites peer->boot with hello->boot. */
     bool is_restarted = COUNT_GET(peer->boot) != hello->boot;
 
     /* A new link replaces the old one, which the peer has given up. */
@@ -611,8 +615,8 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
     link->lane = lane;
     net_link_open(link);
 
-    /* Now the other direction. outlet->peer_boot_at_open is the peer's start counter at the time when the outlet opened. If the peer
-     * has restarted since, that link is dead, even if no error has shown it yet. */
+    /* Now check this node's own links to the peer. One that was opened before the peer's latest start is dead, even if
+     * no error has shown it yet. */
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         struct net_outlet *outlet = &peer->outlets[i];
         if (outlet->state == NET_OUTLET_OPEN && outlet->peer_boot_at_open != COUNT_GET(peer->boot))
@@ -665,7 +669,8 @@ static enum err check_packet_ids(const struct net_peer *peer, const struct packe
     return OK;
 }
 
-/* Decodes a frame of Raft packets, and passes them to the owner. */
+/* Decodes a frame of Raft packets, and passes them to the owner. Passes on none of them if one has a wrong sender or
+ * receiver. An error makes the caller close the link. */
 static enum err receive_packets(struct net_peer *peer, struct net_link *link, const struct frame *frame,
                                 struct why *why)
 {
@@ -682,8 +687,8 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
         for (uint32_t i = 0; i < in.packets_count && !link->is_closed; i++)
             net->events.on_packet(&in.packets[i], net->events.arg);
     } else if (cluster_identity_is_none(&net->identity)) {
-        /* A packet names the wrong sender or receiver, which normally closes the link. But this node has no cluster
-         * yet, so its own idea of the ids may be the wrong one. Drop the packets, and keep the link. */
+        /* A packet names the wrong sender or receiver. But this node is blank, and uses provisional ids until it gets
+         * the cluster's member table, so the packet may be right. Drop the packets, and keep the link. */
         err = OK;
     }
 

@@ -98,14 +98,16 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane_index, con
     if (!lane_has_space(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, bytes_in_link))
         return false;
 
-    /* Add the packet to the open frame, if it fits. A frame is sealed once it has reached NET_FRAME_SOFT_BYTES. */
+    /* Add the packet to the open frame, if it fits. Seal the buffer at NET_FRAME_SOFT_BYTES: a sealed buffer is sent as
+     * a whole, so a large one would delay urgent frames. */
     if (lane->has_open_frame && packet_out_add(&lane->open_frame, packet)) {
         if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
             lane_seal(lane);
         return true;
     }
 
-    /* Otherwise begin a new frame. If the packet does not even fit into an empty one, it is too large. */
+    /* Otherwise begin a new frame; lane_seal leaves the buffer empty for it. If the packet does not even fit into an
+     * empty frame, it is too large. */
     lane_seal(lane);
     buf_reserve(&lane->buf, packet_max_bytes(packet) + FRAME_HEADER_BYTES);
     packet_out_begin(&lane->open_frame, &lane->buf, lane->packets_kind);

@@ -130,9 +130,9 @@ static enum err check_own_certificate(const struct net_tls *tls, SSL_CTX *contex
                        tls->certificate_path, tls->cluster_id, tls->node_name);
     }
 
-    /* Expiry is the one fault that is only logged, because the node can still serve clients. But a reload must not
-     * replace a valid certificate with an expired one. tls->expiry_s is the expiry of the certificate in use so far, or
-     * 0 at the start. */
+    /* An expired certificate is accepted with a logged error, because the node can still serve clients. The exception
+     * is a reload that would replace a valid certificate. tls->expiry_s is when the certificate in use so far expires;
+     * at the start there is none, and it is 0. */
     int fault = verify_own_certificate(context);
     bool replaces_valid_one = tls->expiry_s > clock_wall_ms() / 1000;
     if (fault == X509_V_ERR_CERT_HAS_EXPIRED && !replaces_valid_one) {
@@ -190,6 +190,7 @@ static int check_against_list(X509_CRL *list, X509 *certificate, X509 *authority
     if (!is_signed)
         return names_key_of(list, authority) ? X509_V_ERR_CRL_SIGNATURE_FAILURE : X509_V_OK;
 
+    /* The result 1 means that the list revokes the certificate. */
     X509_REVOKED *entry = NULL;
     return X509_CRL_get0_by_cert(list, &entry, certificate) == 1 ? X509_V_ERR_CERT_REVOKED : X509_V_OK;
 }
@@ -404,6 +405,7 @@ bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why 
     (void)X509_STORE_up_ref(store);
     mutex_unlock(&tls->lock);
 
+    /* The verifier serves only to look up the lists. If OpenSSL cannot create it, report no revocation. */
     X509_STORE_CTX *verifier = X509_STORE_CTX_new();
     bool is_ready = verifier != NULL && X509_STORE_CTX_init(verifier, store, NULL, NULL) == 1;
     bool is_revoked = is_ready && check_chain_against_lists(verifier, chain) == X509_V_ERR_CERT_REVOKED;

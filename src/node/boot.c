@@ -68,7 +68,8 @@ static enum err find_term_end(struct node *node, slot_id slot, raft_index first,
     raft_index low = first, high = last; /* the entry at low has `term`; the result is in [low, high] */
     raft_term middle_term = 0;
     while (low < high) {
-        /* Try the last entry first, because the rest of the log usually has one term. Then bisect. */
+        /* Try the last entry first, because the rest of the log usually has one term. Then bisect, rounding up so that
+         * `low = middle` always makes progress. */
         bool is_first_try = low == first && high == last;
         raft_index middle = is_first_try ? last : low + (high - low + 1) / 2;
         enum err err = read_term(node, slot, middle, loaded, &middle_term, why);
@@ -111,8 +112,8 @@ static raft_index last_applied_or_base(const struct loaded_slot *loaded)
     return MAX(loaded->boot.applied, loaded->boot.base.index);
 }
 
-/* If the entry, which is not applied yet, is a Raft configuration, decodes it and adds it to
- * loaded->unapplied_configs. */
+/* If the entry, which is not applied yet, is a Raft configuration, decodes it and adds it to loaded->unapplied_configs.
+ * After an error the added element is invalid, and the caller must discard `loaded`. */
 static enum err collect_if_config(struct loaded_slot *loaded, const struct raftlog_entry *entry, struct why *why)
 {
     if (entry->kind != RAFT_ENTRY_CONFIG)
@@ -126,8 +127,9 @@ static enum err collect_if_config(struct loaded_slot *loaded, const struct raftl
     return err;
 }
 
-/* Reads the entries above the applied index, and records their sizes and the configurations among them. If an entry
- * is missing or damaged, the log is treated as ending before that entry. */
+/* Reads the entries above the applied index, and records their sizes and the configurations among them. If an entry is
+ * missing or damaged, the log is treated as ending before that entry, and the replica starts in amnesia
+ * (boot.suspect_log). In a cluster of one node, such an entry is an error. */
 static enum err read_unapplied_entries(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     raft_index next_index = last_applied_or_base(loaded) + 1;
@@ -190,6 +192,7 @@ static enum err read_config_rows(struct group *group, struct loaded_slot *loaded
         }
 
         decode_err = wire_config_decode(store_iter_config(iter, &at.pos.term), &at.config, why);
+        /* No need to check decode_err first: after an error the slot does not start, and nothing uses `at`. */
         add_config(loaded, &at);
         group_add_config_row(group, at.pos.index);
     }
@@ -239,6 +242,8 @@ static enum err load_configs(struct node *node, struct group *group, struct load
     if (err != OK)
         return err;
 
+    /* read_config_rows has removed the rows of unapplied configurations, which a crash may have left different from the
+     * log. Write them again from the log's entries, which read_unapplied_entries has decoded. */
     for (uint32_t i = 0; i < loaded->unapplied_configs_count; i++) {
         add_config(loaded, &loaded->unapplied_configs[i]);
         put_config_row(group, &loaded->unapplied_configs[i], batch);
@@ -247,9 +252,10 @@ static enum err load_configs(struct node *node, struct group *group, struct load
     if (loaded->configs_count == 0)
         return add_first_config(node, group, loaded, batch, why);
 
-    /* The core needs the configuration that is in effect at the base of the log. Normally that is the oldest one. But a
-     * log compaction both removes old configurations and advances the base, and a crash can leave only the first step
-     * done. In that case advance the base here, provided that this skips only applied entries. */
+    /* The core requires configs[0] to be the configuration in effect at the base of the log. A crash during a log
+     * compaction can break that: the old configurations are removed, but the base has not advanced yet. For example,
+     * the base is still 10, and the oldest remaining configuration has index 50. Then advance the base to 50, provided
+     * that the entries up to there are applied. */
     struct raft_pos oldest = loaded->configs[0].pos;
     if (oldest.index > loaded->boot.base.index && oldest.index <= loaded->boot.applied)
         loaded->boot.base = oldest;
@@ -263,7 +269,7 @@ static enum err read_install_marker(struct node *node, slot_id slot, struct load
     struct bytes bytes;
     enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, slot, STORE_SLOT_INSTALLING,
                                         &loaded->read_buffer, &bytes);
-    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
+    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0)) /* an empty value counts as no row */
         return OK;
 
     if (err != OK)
@@ -276,7 +282,7 @@ static enum err read_install_marker(struct node *node, slot_id slot, struct load
 
     loaded->boot.install = marker.install;
     loaded->is_removed = marker_is_removed(&marker);
-    receiver_boot(node_group(node, slot), &marker);
+    receiver_boot(node_group(node, slot), &marker); /* the code that receives installs needs the marker too */
     return OK;
 }
 
@@ -287,14 +293,14 @@ static enum err read_quarantine_mark(struct node *node, slot_id slot, struct loa
     struct bytes bytes;
     enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, slot, STORE_SLOT_QUARANTINE,
                                         &loaded->read_buffer, &bytes);
-    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
+    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0)) /* an empty value counts as no row */
         return OK;
     if (err != OK)
         return slot_error(slot, err, "cannot read the quarantine mark", /* index */ 0, why);
 
     struct group *group = node_group(node, slot);
     loaded->boot.quarantined = true;
-    atomic_store(&group->is_diverged, true);
+    atomic_store(&group->is_diverged, true); /* keeps the alarm `diverged` active */
     log_warn("node", "this replica is quarantined: it refuses requests until a full copy replaces its data", "slot=%u",
              slot);
     return OK;
@@ -408,8 +414,8 @@ static void create_core(struct node *node, struct group *group, const struct nod
     options.disk_low_mb = space_low_mb(&node->options);
     options.unapplied_max_bytes = node->options.buffer_bytes;
 
-    /* startup->limits, if given, replaces the default options. All cores share it, so keep the four fields that belong
-     * to this core. */
+    /* Tests may supply a complete set of Raft options in startup->limits. That set is the same for all cores, so keep
+     * the four fields that are specific to this one. */
     if (startup->limits != NULL) {
         struct raft_options defaults = options;
         options = *startup->limits;
@@ -419,7 +425,7 @@ static void create_core(struct node *node, struct group *group, const struct nod
         options.seed = defaults.seed;
     }
     options.lazy_commit = true; /* the node decides when followers learn the commit index (ready_report_commits) */
-    options.seed ^= node->world.random_u64(node->world.arg);
+    options.seed ^= node->world.random_u64(node->world.arg); /* for the random election timeouts */
 
     loaded->boot.trail = loaded->term_starts;
     loaded->boot.trail_count = loaded->term_starts_count;
@@ -438,11 +444,11 @@ static void create_core(struct node *node, struct group *group, const struct nod
     group->commit = status.commit;
     group->last_at_start = status.last.index;
     group->applying = group->applied = loaded->boot.applied;
-    notifications_applied(group);
+    notifications_applied(group); /* publishes group->applied to other threads */
     group->durable_seq = status.durable_seq;
     group->role = status.role;
     group->leader = status.leader;
-    group_update_reliance(group, &status.config);
+    group_update_reliance(group, &status.config); /* records whether this node is the only voter or copy */
 
     if (status.amnesia) {
         log_warn("node",
@@ -493,7 +499,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         /* The only member need not wait for an election timeout. */
         if (group_is_alone(group))
             raft_campaign(group->raft);
-        group_mark_dirty(group);
+        group_mark_dirty(group); /* has the loop process the core's first output */
         group_mark_stats_stale(group);
     }
 
@@ -513,7 +519,7 @@ static enum err boot_again(struct group *group, struct why *why)
     struct node *node = group->node;
 
     /* Discard the old core with its pending output, and the received payloads that were kept for that output. */
-    list_remove(&group->dirty);
+    list_remove(&group->dirty); /* leaves the node's list of groups with pending output */
     group_release_payloads(group);
     raft_free(group->raft);
     group->raft = NULL;
@@ -525,10 +531,10 @@ static enum err boot_again(struct group *group, struct why *why)
     group->config_rows_count = 0;
     group_log_reset(group);
 
-    /* Forget what the old core was told about the disk, and whether the old rows were wrong. */
+    /* may_lead and free_mb record what the core was last told about the disk. The new core was told nothing yet. */
     group->may_lead = RAFT_LEAD_YES;
     group->free_mb = 0;
-    atomic_store(&group->is_diverged, false);
+    atomic_store(&group->is_diverged, false); /* boot_group sets it again if the store has a quarantine mark */
 
     struct store_batch *batch = store_batch_new(node->store);
     enum err err = boot_group(node, group, &node->driver->boot, batch, why);

@@ -55,8 +55,8 @@ static void group_applied(struct group *group, raft_index index)
     assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
 
-    /* A node is ready only when it has applied the log that it found at its start (up to last_at_start). Until then,
-     * publish each step at once (is_publish_due) to the threads that report readiness. */
+    /* A node is ready only when it has applied the log that it found at its start (up to last_at_start). Other threads
+     * judge that from a published copy of the node's status, so until then request a new copy after each step. */
     if (group->applied < group->last_at_start)
         group->node->is_publish_due = true;
     group->applied = index;
@@ -105,8 +105,8 @@ static void finish_applied_call(struct node *node, struct node_call *call, struc
     waiter_finish(node, call, OK, NULL);
 }
 
-/* Passes the result of an applied entry to the parts of the node that see a deletion through. Every replica does this,
- * whether or not a call waits for the result. */
+/* If the applied entry deletes data or reports the progress of a deletion, updates the metrics and starts the follow-up
+ * work. Every replica does this, whether or not a call waits for the result. */
 static void track_deletion(struct group *group, const struct disk_entry *entry)
 {
     const struct msg_result *result = entry->result;
@@ -138,15 +138,16 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
         if (entry->result != NULL)
             track_deletion(group, entry);
 
-        /* End the calls that were proposed at this index or before. After a change of leader, there can be several. */
+        /* End the calls that were proposed at this index or before. After a change of leader, there can be several. The
+         * group lists its calls by index, and finish_applied_call takes each one off that list. */
         struct node_call *call = waiter_first_command(group);
         while (call != NULL && call->priv.index <= entry->index) {
             finish_applied_call(node, call, entry);
             call = waiter_first_command(group);
         }
 
-        /* For a CHECK command, the disk thread has taken a snapshot of the rows. The check of the replica takes
-         * ownership of it. */
+        /* A CHECK command asks the replica to verify its rows as of this entry, so the disk thread has taken a snapshot
+         * of them. check_snapshot takes ownership of the snapshot. */
         if (entry->snapshot != NULL) {
             check_snapshot(group, entry->index, entry->term, entry->snapshot);
             entry->snapshot = NULL;
@@ -173,9 +174,10 @@ static void process_install_part(struct node *node, struct node_disk_job *job)
     return_tasks_to_owners(&job->install_tasks);
 }
 
-/* Sets aside (parks) the entries that the job could not apply without a disk read, and starts to prefetch their rows.
- * Does nothing if the group has parked entries already, or if an install has begun meanwhile and made the entries
- * obsolete. */
+/* Sets aside (parks) the group's entries that the job could not apply without a disk read, and starts to load the rows
+ * that they need into memory. This is called for each unfinished run, but the first call parks all runs of the group,
+ * so the later ones do nothing. Nothing is parked either if the replica is no longer complete: an install has begun
+ * meanwhile, and made the entries obsolete. */
 static void park_unapplied(struct group *group, struct disk_apply *apply)
 {
     if (disk_is_parked(group) || !replica_is_complete(group))
@@ -190,7 +192,7 @@ static void process_apply_part(struct node *node, struct node_disk_job *job)
     for (uint32_t r = 0; r < job->apply.runs_count; r++) {
         const struct disk_run *run = &job->apply.runs[r];
         struct group *group = node_group(node, run->slot);
-        if (run->count > 0)
+        if (run->count > 0) /* the disk thread has reduced count to the entries that it could apply */
             process_applied_run(node, run, &job->apply.entries[run->first]);
 
         /* A run ends in one of three ways. If an entry needs a damaged row, the replica halts. If an entry needs a disk
@@ -236,7 +238,7 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
     unsigned part = job->part_to_report; /* the first part whose result is not processed yet */
     assert(part < NODE_DISK_PARTS);
 
-    node->now_ms = node_now_us(node) / 1000;
+    node->now_ms = node_now_us(node) / 1000; /* refreshes the cached time for the code below */
     if (job->err[part] != OK && !node->is_failed)
         node_fail(node, job->err[part], job->why[part].text);
 

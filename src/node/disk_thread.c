@@ -125,6 +125,7 @@ static enum err try_apply_entry(struct node *node, slot_id slot, struct disk_ent
     bool may_wait = entry->parkings >= NODE_PARKINGS_MAX;
     STAT_ADD(node, apply_stalls_total, may_wait);
 
+    /* While waiting is forbidden, this thread's reads from the store fail if their data is not in memory. */
     store_forbid_waiting(!may_wait);
     enum err err = apply_entry(node, slot, entry, why);
     bool would_wait = store_would_have_waited();
@@ -136,8 +137,9 @@ static enum err try_apply_entry(struct node *node, slot_id slot, struct disk_ent
     return would_wait && err == ERR_CORRUPT ? ERR_WOULD_WAIT : err;
 }
 
-/* Stops the run before entries[applied_count], so that the loop parks the rest. Also loads the first few of those from the
- * log, because the loop needs their commands to prefetch their rows. */
+/* Shortens the run to its first applied_count entries, and counts the rest in run->unapplied_count, so that the event
+ * loop parks them. Also loads the first few of those from the log, as time permits, because the loop needs their
+ * commands to know which rows to prefetch. */
 static enum err stop_run_for_parking(struct node *node, struct disk_entry *entries, struct disk_run *run,
                                      uint32_t applied_count, struct log_reads *reads, struct why *why)
 {
@@ -161,8 +163,8 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
 {
     struct disk_entry *entries = &apply->entries[run->first];
     for (uint32_t i = 0; i < run->count; i++) {
-        /* Unlike a row, an entry that is not in memory is read here, from the Raft log. All runs of a job share
-         * LOG_READS_US for such reads, which keeps the job well below the time at which the disk counts as slow. */
+        /* The entry itself may have to be read from the Raft log. A job may spend only LOG_READS_US on such reads; a
+         * longer job could be mistaken for a hanging disk. */
         if (!has_time_to_load(reads, &entries[i]))
             return stop_run_for_parking(node, entries, run, i, reads, why);
         enum err err = load_entry(node, run->slot, &entries[i], reads, why);
@@ -250,8 +252,9 @@ static enum err run_install_part(struct node_disk_job *job, struct why *why)
     return err == OK ? run_queued_tasks(&job->install_tasks, /* batch */ NULL, why) : err;
 }
 
-/* Leaves all entries of a run unapplied, because an earlier run of its slot has stopped. They share the fate of the
- * rest of that run: they are dropped after a damaged row, and parked otherwise. */
+/* Leaves all entries of `run` unapplied, because stopped_run, an earlier run of the same slot, has stopped early. After
+ * a damaged row the replica halts, so the entries are dropped. Otherwise they are counted in unapplied_count, which
+ * makes the event loop park them. */
 static void skip_run(struct disk_run *run, const struct disk_run *stopped_run)
 {
     if (stopped_run->damage != NULL) {
@@ -260,7 +263,7 @@ static void skip_run(struct disk_run *run, const struct disk_run *stopped_run)
     } else {
         run->unapplied_count = run->count;
     }
-    run->count = 0;
+    run->count = 0; /* the number of applied entries */
 }
 
 /* Applies the runs of the job in order. Their last changes stay in the open batch. */
@@ -289,9 +292,9 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
         if (run->damage != NULL) /* the replica halts, so there is nothing to compare */
             run->wants_digest = false;
 
-        /* Replicas compare their digests at the ends of runs. The caller normally records the digests after all runs.
-         * But if the next run is of the same slot, it changes the digest, so record this one now. The loop ignores it
-         * unless the run has wants_digest. */
+        /* A run's digest must describe the slot's rows at the end of that run. Recording it writes the open batch, so
+         * run_apply_part normally does that after all runs. That is too late if the next run changes the same slot, so
+         * record it now. This is harmless for a run without wants_digest, whose digest is never read. */
         bool has_next_run_of_slot = r + 1 < job->apply.runs_count && job->apply.runs[r + 1].slot == run->slot;
         if (err == OK && has_next_run_of_slot && !is_stopped)
             err = record_digest(node, run, why);
@@ -317,7 +320,7 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
      * Skip a run that has one already: apply_runs records it early if the next run would change it. */
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
-        bool is_recorded = run->applied.index != 0;
+        bool is_recorded = run->applied.index != 0; /* run->applied starts zeroed, and log indexes start at 1 */
         if (run->wants_digest && run->unapplied_count == 0 && !is_recorded)
             err = record_digest(node, run, why);
     }
@@ -357,14 +360,17 @@ static enum err write_batch(struct node *node, struct disk_write *write, bool ha
     if (err == OK && write->moved_slot_plus_1 != 0)
         err = store_move_log(node->store, write->moved_slot_plus_1 - 1, why);
 
-    /* A *renewal* rewrites the log files without the removed entries. It sets continues_renewal if work remains. */
+    /* A *renewal* rewrites the log files without the removed entries, one step per job. renews_log asks for the first
+     * step, and continues_renewal for a later one. store_renew_log then overwrites continues_renewal, to tell the event
+     * loop whether more steps remain. */
     if (err == OK && (write->renews_log || write->continues_renewal))
         err = store_renew_log(node->store, write->renews_log, &write->continues_renewal, why);
     return err;
 }
 
-/* Runs the part WRITE: writes and syncs the batch of all slots, and then updates the promise file. Only a promised log
- * position that goes back is written before the batch. */
+/* Runs the part WRITE: writes and syncs the batch of all slots, and then updates the promise file. The file must never
+ * promise more than the log has. So if the batch makes a log end in an older term, lower_promises changes the file
+ * before the batch is written. */
 static enum err run_write_part(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
@@ -387,8 +393,7 @@ static enum err run_write_part(struct node_disk_job *job, struct why *why)
 
     stat_observe(&node->stats.fsync, node_now_us(node) - began_us);
 
-    /* The promise file is written after the sync, so that it never promises more than the log has. The part UPKEEP
-     * syncs the file. */
+    /* The batch is durable, so record each slot's new term, vote and last entry. The part UPKEEP syncs the file. */
     struct promise *promise = store_promise(node->store);
     for (uint32_t i = 0; i < job->write.tickets_count; i++)
         promise_set(promise, job->write.tickets[i].slot, &job->write.tickets[i].promise);

@@ -56,8 +56,9 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (accepted == NULL)
         return;
 
-    /* The core takes no references to the payloads, but its next output (an *update*) asks for them to be written. So
-     * the group holds references until then. */
+    /* The packet is only borrowed, and the core takes no references to its payloads. But the core's next output (an
+     * *update*) will ask for them to be written to the log. So the group holds references until ready.c has processed
+     * that update. */
     for (uint32_t i = 0; i < accepted->entries_count; i++)
         if (accepted->entries[i].payload != NULL)
             group_keep_payload(group, accepted->entries[i].payload);
@@ -68,7 +69,7 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (!raft_has_update(group->raft))
         group_release_payloads(group);
 
-    group_mark_dirty(group);
+    group_mark_dirty(group); /* schedules the processing of the update, if there is one */
     group_mark_stats_stale(group);
 }
 
@@ -179,6 +180,7 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
     /* Record whether the peer still lacks a cluster (is_blank), and schedule sending it the member table. */
     members_peer_up(node, peer, hello->is_blank);
 
+    /* Tell each Raft core, so that a leader sends the peer a heartbeat at once. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         raft_reachable(node->groups[i].raft, id);
         group_mark_dirty(&node->groups[i]);
