@@ -10,7 +10,7 @@
  * A differential backup has what has changed after the log index `since`; in a full backup, `since` is 0. It has all
  * channels, deleted ranges, edits and users, so it never depends on an older backup to know which messages and names
  * are gone. It leaves out only rows that an older backup may supply: see includes_record, includes_dedup_row and
- * find_jobs. It also leaves out the proofs of purges, for which a restore has no use.
+ * select_jobs. It also leaves out the proofs of purges, for which a restore has no use.
  *
  * Terms: The cursor (writer.at) is the position in the current section, at which the next chunk continues. To forget
  * a channel is to remove it, and to remove its name from all other rows. A dedup row lets a node recognize the retry
@@ -22,7 +22,7 @@
 #include "msg/backup/rows.h"
 
 /* The most rows that one call looks at, so that it ends soon even if it leaves out all of them. */
-enum { SCANNED_MAX = 100000 };
+enum { ROWS_SCANNED_MAX = 100000 };
 /* Stepping over this many messages costs about as much as a search for the last one of a channel. */
 enum { STEPS_PER_SEARCH = 48 };
 
@@ -45,7 +45,7 @@ struct changed_channel {
     struct channel name;
     struct ranges deleted, edited;
     struct range appended; /* the seqs of the messages that were stored after `since`; start 0: none */
-    struct ranges to_send; /* those, and the seqs of the messages that were edited after `since` */
+    struct ranges seqs_to_send; /* those, and the seqs of the messages that were edited after `since` */
 };
 
 struct msg_backup {
@@ -66,13 +66,13 @@ struct msg_backup {
     /* For a differential backup: */
     struct arena arena;  /* owned; the changed channels */
     struct map *by_name; /* owned; name_key_of -> struct changed_channel */
-    struct changed_channel *changed, **changed_tail;
-    struct changed_channel *sending; /* the channel whose messages come next */
-    size_t sending_range;            /* the item of its to_send; the cursor has the last seq sent */
+    struct changed_channel *changed_channels, **changed_tail;
+    struct changed_channel *sending_channel; /* the channel whose messages come next */
+    size_t sending_range;            /* the item of its seqs_to_send; the cursor has the last seq sent */
     /* The numbers of the channels whose delete records may have lost their name after `since`. Owned; the values
      * mean nothing. */
     struct map *maybe_forgotten;
-    struct ranges jobs; /* owned; the log indexes of the jobs to send. The cursor has the last one sent */
+    struct ranges job_indexes; /* owned; the log indexes of the jobs to send. The cursor has the last one sent */
 };
 
 struct hash128 row_hash(const struct store_row *row)
@@ -91,7 +91,7 @@ struct hash128 row_hash(const struct store_row *row)
     case STORE_DEDUP:
         return row_dedup_hash(row->slot, row->number, row->channel, row->dedup_id, &row->dedup);
     case STORE_USERS:
-        return user_row_hash(row);
+        return users_family_row_hash(row);
     case STORE_DEFAULT:
     case STORE_INDEXES:
     case STORE_FAMILIES:
@@ -118,15 +118,15 @@ bool backup_has_job(uint64_t since, const struct row_delete_job *job)
 }
 
 /* A callback for store_visit_jobs: adds the log index of a job to the set `jobs`, and asks for the next job. */
-static bool note_job(void *jobs, const struct job_entry *entry)
+static bool collect_job_index(void *jobs, const struct job_entry *entry)
 {
     ranges_add(jobs, entry->log_index, entry->log_index);
     return true;
 }
 
-/* Fills backup->jobs with the log indexes of the jobs that a differential backup includes: those that have changed
+/* Fills backup->job_indexes with the log indexes of the jobs that a differential backup includes: those that have changed
  * after `since`, and the unfinished ones (running, held, or not yet begun in all slots). */
-static enum err find_jobs(struct msg_backup *backup, struct why *why)
+static enum err select_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
 
@@ -139,7 +139,7 @@ static enum err find_jobs(struct msg_backup *backup, struct why *why)
 
     enum err err = OK;
     for (size_t i = 0; err == OK && i < ARRAY_LEN(lists); i++)
-        err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], note_job, &backup->jobs);
+        err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], collect_job_index, &backup->job_indexes);
     return err == OK ? OK : source_fault(source, err, "delete jobs", why);
 }
 
@@ -151,7 +151,7 @@ static void note_maybe_forgotten(struct msg_backup *backup, uint64_t channel_num
 /* For a differential backup: adds the numbers of the channels that were forgotten after `since` to
  * backup->maybe_forgotten. Their old delete records have been rewritten without the name, so the backup must include
  * them again (includes_record). */
-static enum err find_forgotten(struct msg_backup *backup, struct why *why)
+static enum err collect_forgotten_channels(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
 
@@ -183,7 +183,7 @@ static enum err add_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
     struct chunk_writer *writer = &backup->writer;
-    const struct ranges *jobs = &backup->jobs;
+    const struct ranges *jobs = &backup->job_indexes;
     for (;;) {
         /* The cursor has the log index of the last job that was sent. Take the next one in the set. */
         size_t i = ranges_first_ending_from(jobs, writer->at.number + 1);
@@ -261,14 +261,14 @@ enum err msg_backup_open(struct msg *msg, uint32_t slot, uint64_t since, struct 
 
     arena_init(&backup->arena);
     backup->by_name = map_new();
-    backup->changed_tail = &backup->changed;
+    backup->changed_tail = &backup->changed_channels;
     backup->maybe_forgotten = map_new();
 
     /* A differential backup must know in advance which jobs and which old delete records it includes. */
     if (since != 0)
-        err = find_jobs(backup, why);
+        err = select_jobs(backup, why);
     if (since != 0 && err == OK)
-        err = find_forgotten(backup, why);
+        err = collect_forgotten_channels(backup, why);
     if (err != OK) {
         msg_backup_close(backup);
         return err;
@@ -281,10 +281,10 @@ void msg_backup_close(struct msg_backup *backup)
 {
     if (backup == NULL)
         return;
-    for (struct changed_channel *channel = backup->changed; channel != NULL; channel = channel->next) {
+    for (struct changed_channel *channel = backup->changed_channels; channel != NULL; channel = channel->next) {
         ranges_done(&channel->deleted);
         ranges_done(&channel->edited);
-        ranges_done(&channel->to_send);
+        ranges_done(&channel->seqs_to_send);
     }
     msg_source_close(backup->source);
     chunk_out_done(&backup->chunk);
@@ -294,7 +294,7 @@ void msg_backup_close(struct msg_backup *backup)
     arena_done(&backup->arena);
     map_free(backup->by_name, NULL);
     map_free(backup->maybe_forgotten, NULL);
-    ranges_done(&backup->jobs);
+    ranges_done(&backup->job_indexes);
     free(backup);
 }
 
@@ -311,10 +311,10 @@ static struct changed_channel *find_changed(const struct msg_backup *backup, str
     return map_find(backup->by_name, name_key_of(name, &key_buffer));
 }
 
-/* For a differential backup: appends a channel to the list backup->changed if it has messages newer than `since`, or
+/* For a differential backup: appends a channel to the list backup->changed_channels if it has messages newer than `since`, or
  * has any deleted or edited messages. Later sections send the messages and dedup rows that this list calls for.
  * last_index is the log index of the channel's last message or of its row, whichever is later. */
-static enum err note_changed_channel(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index,
+static enum err list_channel_if_changed(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index,
                                      struct why *why)
 {
     struct name_key key_buffer;
@@ -393,7 +393,7 @@ static bool walk_to_last_message(struct msg_backup *backup, struct channel_rows 
 
 /* Finds the last message of a channel, if it is newer than the channel row. Otherwise returns ERR_NOT_FOUND. Call it
  * for the channels in the order of their keys, because they share one iterator. */
-static enum err find_newest(struct msg_backup *backup, struct channel_rows rows, struct found_message *ret)
+static enum err find_last_message_after_row(struct msg_backup *backup, struct channel_rows rows, struct found_message *ret)
 {
     struct store_row last;
 
@@ -424,7 +424,7 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
     /* ERR_NOT_FOUND means that no message is newer than the row, which is then up to date. */
     struct found_message last;
     uint64_t last_index = row.channel_row.log_index;
-    enum err err = find_newest(backup, rows, &last);
+    enum err err = find_last_message_after_row(backup, rows, &last);
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "messages", why);
     if (err == OK) {
@@ -437,9 +437,9 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
     if (!source_add_row(&backup->writer, &row))
         return OK; /* the chunk is full, so the next one begins with this channel */
     if (backup->since != 0)
-        return note_changed_channel(backup, rows, last_index, why);
+        return list_channel_if_changed(backup, rows, last_index, why);
 
-    /* A full backup is checked against the slot's digest, which counts the row as it is stored. But count_rows will add
+    /* A full backup is checked against the slot's digest, which counts the row as it is stored. But count_and_hash_chunk will add
      * the hash of the updated row. Make up for the difference here. */
     backup->digest = hash128_add(backup->digest, hash128_sub(row_hash(stored), row_hash(&row)));
     return OK;
@@ -462,7 +462,7 @@ static bool includes_dedup_row(const struct msg_backup *backup, const struct sto
 
 /* For a differential backup: adds a deleted range or an edit to its changed_channel, which later decides which dedup
  * rows and messages are sent. It does no harm to add a row twice. */
-static void note_change(struct msg_backup *backup, const struct backup_row *row)
+static void remember_delete_or_edit(struct msg_backup *backup, const struct backup_row *row)
 {
     struct changed_channel *channel = find_changed(backup, row->decoded.channel);
     uint64_t seq = row->decoded.number;
@@ -479,7 +479,7 @@ static void note_change(struct msg_backup *backup, const struct backup_row *row)
 
     ranges_add(&channel->edited, seq, seq);
     if (row->decoded.message.edit.log_index > backup->since)
-        ranges_add(&channel->to_send, seq, seq);
+        ranges_add(&channel->seqs_to_send, seq, seq);
 }
 
 /* For a differential backup: adds a channel's messages in `seqs` to the chunk, until it is full. Continues after the
@@ -507,19 +507,19 @@ static enum err add_message_range(struct msg_backup *backup, struct channel chan
     return err == OK ? OK : source_fault(source, err, "messages", why);
 }
 
-/* Adds the new and the edited messages of a differential backup to the chunk, until it is full. `sending` and
+/* Adds the new and the edited messages of a differential backup to the chunk, until it is full. `sending_channel` and
  * `sending_range` keep the place at which the next chunk continues. */
 static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
 {
     assert(backup->since != 0);
-    for (; backup->sending != NULL; backup->sending = backup->sending->next) {
-        struct changed_channel *channel = backup->sending;
-        /* to_send has the seqs of the edited messages. Add those of the new ones. If the channel spans several chunks,
+    for (; backup->sending_channel != NULL; backup->sending_channel = backup->sending_channel->next) {
+        struct changed_channel *channel = backup->sending_channel;
+        /* seqs_to_send has the seqs of the edited messages. Add those of the new ones. If the channel spans several chunks,
          * this is repeated, which does not change the set. */
         if (channel->appended.start != 0)
-            ranges_add(&channel->to_send, channel->appended.start, channel->appended.end);
-        for (; backup->sending_range < channel->to_send.count; backup->sending_range++) {
-            enum err err = add_message_range(backup, channel->name, channel->to_send.items[backup->sending_range], why);
+            ranges_add(&channel->seqs_to_send, channel->appended.start, channel->appended.end);
+        for (; backup->sending_range < channel->seqs_to_send.count; backup->sending_range++) {
+            enum err err = add_message_range(backup, channel->name, channel->seqs_to_send.items[backup->sending_range], why);
             if (err != OK || backup->writer.is_full)
                 return err;
         }
@@ -541,8 +541,8 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
 
     /* Decode the row only if needed. A channel row must be brought up to its last message (add_channel). A differential
      * backup also picks among the delete records and dedup rows, and notes the deletes and edits for later sections. */
-    bool is_examined = backup->since != 0 && section != SECTION_USERS;
-    if (section == SECTION_CHANNELS || is_examined) {
+    bool is_needed_for_differential = backup->since != 0 && section != SECTION_USERS;
+    if (section == SECTION_CHANNELS || is_needed_for_differential) {
         row.raw = raw;
         enum err err = backup_row_decode(&row, backup->source->slot, &backup->decode_buffer, why);
         if (err != OK)
@@ -554,7 +554,7 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
         else if (section == SECTION_DEDUP)
             is_included = includes_dedup_row(backup, &row.decoded);
         else /* SECTION_DELETED or SECTION_EDITS */
-            note_change(backup, &row);
+            remember_delete_or_edit(backup, &row);
     }
 
     assert(is_included || backup->since != 0); /* a full backup has all rows */
@@ -580,7 +580,7 @@ static enum err add_family(struct msg_backup *backup, enum store_family family, 
 
         /* The cursor moves only past rows that are done, so a row that did not fit comes first in the next chunk. */
         cursor_set_key(&writer->at, store_raw_key(raw));
-        writer->is_full = rows_read == SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
+        writer->is_full = rows_read == ROWS_SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
     }
 
     /* add_channel may have opened an iterator over messages, which must not stay open until the next chunk. An iterator
@@ -609,7 +609,7 @@ static enum err add_section(struct msg_backup *backup, struct why *why)
 }
 
 /* Adds the rows of the chunk to the counts, and for a full backup to the digest. */
-static enum err count_rows(struct msg_backup *backup, struct why *why)
+static enum err count_and_hash_chunk(struct msg_backup *backup, struct why *why)
 {
     struct reader reader = reader_of(buf_bytes(&backup->chunk.rows));
     struct backup_row row;
@@ -643,7 +643,7 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
 
         /* The section is complete. Move the cursor to the start of the next one. */
         backup->section++;
-        backup->sending = backup->changed; /* the first channel whose messages a differential backup sends */
+        backup->sending_channel = backup->changed_channels; /* the first channel whose messages a differential backup sends */
         writer->at.number = 0;
         writer->at.key_len = 0;
 
@@ -654,7 +654,7 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
     }
     assert(backup->message_iter == NULL); /* no iterator stays open between two calls */
 
-    enum err err = count_rows(backup, why);
+    enum err err = count_and_hash_chunk(backup, why);
     if (err != OK)
         return err;
 
@@ -662,8 +662,8 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
     *ret_is_last = backup->section == SECTIONS;
 
     /* A damaged replica must not produce a backup that looks valid. */
-    bool has_all_rows = *ret_is_last && backup->since == 0;
-    if (has_all_rows && !hash128_is_equal(backup->digest, backup->source->applied.digest))
+    bool ends_full_backup = *ret_is_last && backup->since == 0;
+    if (ends_full_backup && !hash128_is_equal(backup->digest, backup->source->applied.digest))
         return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", backup->source->slot);
     return OK;
 }

@@ -22,9 +22,8 @@
 struct spread_job {
     struct spread_job *next;
     struct row_delete_job row; /* from one slot; if possible, one that still has the whole selection */
-    /* is_cancelled: the job is cancelled in at least one slot. blocks: it still blocks its user in every slot that has
-     * it. */
-    bool is_cancelled, blocks;
+    bool is_cancelled_anywhere; /* in at least one slot */
+    bool blocks_everywhere; /* it still blocks its user in every slot that has it */
     uint32_t seen_slot_plus_1; /* second pass: the last slot that had the job, plus 1; 0: none yet */
     bool is_counted;           /* in result.jobs_cancelled */
 };
@@ -54,13 +53,13 @@ static bool has_whole_selection(const struct row_delete_job *row)
 }
 
 /* First pass: merges one slot's row of a job into what is known about the job. */
-static void note_job(struct spread *spread, const struct row_delete_job *row)
+static void collect_job(struct spread *spread, const struct row_delete_job *row)
 {
     struct spread_job *job = map_find(spread->by_id, row->job);
     bool is_new = job == NULL;
     if (is_new) {
         job = arena_alloc(&spread->arena, sizeof(*job));
-        *job = (struct spread_job){.blocks = true}; /* until a row says otherwise */
+        *job = (struct spread_job){.blocks_everywhere = true}; /* until a row says otherwise */
         *spread->jobs_tail = job;
         spread->jobs_tail = &job->next;
         map_put(spread->by_id, row->job, job);
@@ -74,8 +73,8 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
     }
 
     /* A cancellation in any slot applies to all slots, and so does the end of the user's block. */
-    job->is_cancelled |= row->state == DELETE_JOB_CANCELLED;
-    job->blocks &= row->blocks;
+    job->is_cancelled_anywhere |= row->state == DELETE_JOB_CANCELLED;
+    job->blocks_everywhere &= row->blocks;
 }
 
 /* Reads all jobs of a slot, in the order in which they began. */
@@ -96,7 +95,7 @@ static enum err read_jobs(struct store *store, uint32_t slot, struct arena *aren
 }
 
 /* First pass: notes the seq base, the rules and the jobs of a slot. */
-static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *scratch, struct why *why)
+static enum err collect_slot_state(struct spread *spread, uint32_t slot, struct arena *scratch, struct why *why)
 {
     struct slot_state state;
     struct retention_rules rules;
@@ -116,7 +115,7 @@ static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *sc
 
     spread->result.seq_base = MAX(spread->result.seq_base, state.seq_base);
     for (uint32_t i = 0; i < jobs.count; i++)
-        note_job(spread, &jobs.rows[i]);
+        collect_job(spread, &jobs.rows[i]);
     return OK;
 }
 
@@ -156,12 +155,12 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
 static void update_job(struct spread *spread, const struct spread_job *job, const struct row_delete_job *old)
 {
     struct row_delete_job row = *old;
-    row.blocks = job->blocks;
-    if (job->is_cancelled && row.state == DELETE_JOB_RUNNING)
+    row.blocks = job->blocks_everywhere;
+    if (job->is_cancelled_anywhere && row.state == DELETE_JOB_RUNNING)
         row.state = DELETE_JOB_CANCELLED;
 
     /* awaits_lift: the job is to be repeated when a legal hold is lifted. A cancelled job is not. */
-    row.awaits_lift = old->awaits_lift && !job->is_cancelled;
+    row.awaits_lift = old->awaits_lift && !job->is_cancelled_anywhere;
     if (row.blocks != old->blocks || row.state != old->state || row.awaits_lift != old->awaits_lift)
         put_job(spread, old, row);
 }
@@ -170,23 +169,23 @@ static void update_job(struct spread *spread, const struct spread_job *job, cons
  * cannot run. It is then recorded as cancelled, so that it gets no certificate of erasure. */
 static void begin_job(struct spread *spread, struct spread_job *job)
 {
-    bool runs = has_whole_selection(&job->row) && !job->is_cancelled;
-    struct row_delete_job row = {.state = runs ? DELETE_JOB_RUNNING : DELETE_JOB_CANCELLED,
+    bool can_run = has_whole_selection(&job->row) && !job->is_cancelled_anywhere;
+    struct row_delete_job row = {.state = can_run ? DELETE_JOB_RUNNING : DELETE_JOB_CANCELLED,
                                  .job = job->row.job,
                                  .selection = job->row.selection,
-                                 .blocks = job->blocks,
+                                 .blocks = job->blocks_everywhere,
                                  .has_blocked = job->row.has_blocked,
                                  .erases = job->row.erases,
                                  .origin = job->row.origin,
                                  .began_ms = job->row.began_ms};
     /* The selection may come from a slot where the job has ended. A blocked user's name is then marked as withheld,
      * although it is still there. A running job must not have that mark. */
-    if (runs)
+    if (can_run)
         row.selection.withheld = 0;
     put_job(spread, /* old */ NULL, row);
 
     /* Count each job that the restore has to cancel once, not once in each slot. */
-    if (!runs && !job->is_cancelled && !job->is_counted) {
+    if (!can_run && !job->is_cancelled_anywhere && !job->is_counted) {
         job->is_counted = true;
         spread->result.jobs_cancelled++;
     }
@@ -335,7 +334,7 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
 
     /* First pass: find the newest state. */
     for (uint32_t slot = 0; err == OK && slot < slot_count; slot++) {
-        err = note_slot(&spread, slot, &scratch, why);
+        err = collect_slot_state(&spread, slot, &scratch, why);
         arena_clear(&scratch);
     }
 

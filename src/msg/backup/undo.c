@@ -31,8 +31,8 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
     struct undo *undo = alloc(sizeof(*undo));
     *undo = (struct undo){.wanted = wanted,
                           .named_jobs = map_new(),
-                          .first_index = UINT64_MAX,       /* no undone record is known yet */
-                          .last_channel = &undo->channels, /* the tail of the empty list */
+                          .first_undone_index = UINT64_MAX,       /* no undone record is known yet */
+                          .channels_tail = &undo->channels, /* the tail of the empty list */
                           .by_number = map_new(),
                           .by_sender = map_new(),
                           .by_reason = map_new()};
@@ -56,10 +56,10 @@ void undo_free(struct undo *undo)
         return;
     for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next) {
         later_records_done(&channel->later);
-        ranges_done(&channel->judged);
+        ranges_done(&channel->judged_seqs);
     }
     ranges_done(&undo->named_indexes);
-    ranges_done(&undo->records);
+    ranges_done(&undo->undone_indexes);
     map_free(undo->named_jobs, NULL);
     map_free(undo->by_number, NULL);
     map_free(undo->by_sender, NULL);
@@ -72,24 +72,24 @@ void undo_free(struct undo *undo)
 
 /* ---- a channel that an undone job has forgotten ------------------------------------------------------ */
 
-/* Adds an empty successor for a forgotten channel. old: that channel in the current source. The successor does not get
+/* Adds an empty successor for a forgotten channel. old_channel: that channel in the current source. The successor does not get
  * the old retention limits, because they may have been lifted since. */
 static struct listed_channel *add_successor(struct msg_merge *merge, const struct undone_channel *channel,
-                                            const struct listed_channel *old)
+                                            const struct listed_channel *old_channel)
 {
     /* Each channel has a number that identifies it without its name. The remaining records say that the old number is
      * forgotten, so the successor needs a new one. A number is made like a message id, from the log index that created
      * the channel. Use that of the entry that has forgotten the old channel. */
     uint64_t index = channel->forgotten.index;
     const struct row_channel row = {
-        .log_index = index, .created_ms = old->row.created_ms, .number = message_id_of(0, index, 0)};
-    return catalog_add_channel(merge->decider, old->name, &row);
+        .log_index = index, .created_ms = old_channel->row.created_ms, .number = message_id_of(0, index, 0)};
+    return catalog_add_channel(merge->decider, old_channel->name, &row);
 }
 
 /* Prepares a successor to take back the messages of a forgotten channel, which had the seqs 1 to last_seq. A message
  * keeps its seq when it returns. So in the successor, these seqs must be deleted, but not skipped.
- * old: the forgotten channel, as the current source has it. */
-static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *channel, const struct listed_channel *old)
+ * old_channel: the forgotten channel, as the current source has it. */
+static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_channel *channel, const struct listed_channel *old_channel)
 {
     struct listed_channel *successor = channel->successor;
     struct row_channel *row = &successor->row;
@@ -97,7 +97,7 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
     if (row->last_seq == 0) {
         /* The successor has never had a message. Make it look like the forgotten channel with all messages deleted. */
         row->last_seq = last_seq;
-        row->last_timestamp_ms = MAX(old->row.last_timestamp_ms, channel->forgotten.time_ms);
+        row->last_timestamp_ms = MAX(old_channel->row.last_timestamp_ms, channel->forgotten.time_ms);
 
         /* An import ignores the messages up to import_position, so that repeating it brings no deleted message back.
          * The old position was lost with the channel, so ignore all messages from before the channel was forgotten.
@@ -117,8 +117,8 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
     }
 
     /* Up to last_seq, take what the forgotten channel had skipped, as far as the list has room. */
-    for (uint32_t i = 0; i < skipped_count(old->row.skipped) && skipped.count < SKIPPED_RANGES_MAX; i++) {
-        struct range range = skipped_at(old->row.skipped, i);
+    for (uint32_t i = 0; i < skipped_count(old_channel->row.skipped) && skipped.count < SKIPPED_RANGES_MAX; i++) {
+        struct range range = skipped_at(old_channel->row.skipped, i);
         if (range.start <= range.end && range.end <= last_seq)
             ranges_add(&skipped, range.start, range.end);
     }
@@ -129,15 +129,15 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
     ranges_done(&skipped);
 }
 
-/* Sets channel->latest_ms to the time of the successor's first message, or to UINT64_MAX if it has none. A returning
+/* Sets channel->successor_first_ms to the time of the successor's first message, or to UINT64_MAX if it has none. A returning
  * message must not be later, because times ascend with seqs. The successor's messages are all from newer sources,
  * and so are already written. */
-static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *channel, struct why *why)
+static enum err read_successor_first_ms(struct msg_merge *merge, struct undone_channel *channel, struct why *why)
 {
     struct store_iter *iter =
         store_iter_messages(merge->options.store, /* snapshot */ NULL, merge->options.slot, channel->name,
                             channel->forgotten.last_seq + 1, MSG_SEQ_MAX, /* descending */ false);
-    channel->latest_ms = store_iter_next(iter) ? store_iter_message(iter)->timestamp_ms : UINT64_MAX;
+    channel->successor_first_ms = store_iter_next(iter) ? store_iter_message(iter)->timestamp_ms : UINT64_MAX;
     return merge_check_read(merge, store_iter_done(iter), why);
 }
 
@@ -158,26 +158,26 @@ static enum err check_forgotten_name(struct msg_merge *merge, const struct undon
     /* The record that forgot the channel must itself be undone (forgotten.index != 0). The channel must also be the
      * last one that was forgotten under this name, in which case the row has its last seq. If a later channel was
      * forgotten too, its records have lost the name, so nobody can tell what they asked to delete. */
-    bool is_last_use = channel->forgotten.index != 0 && row.last_seq == channel->forgotten.last_seq;
-    *ret_may_return = is_last_use && !is_sealed;
+    bool is_last_forgotten = channel->forgotten.index != 0 && row.last_seq == channel->forgotten.last_seq;
+    *ret_may_return = is_last_forgotten && !is_sealed;
     return merge_check_read(merge, err, why);
 }
 
 /* Sets channel->successor to the channel that has the name now, or to a new one, and prepares it to take the
  * messages of the forgotten channel. */
 static enum err prepare_successor(struct msg_merge *merge, struct undone_channel *channel,
-                                  const struct listed_channel *old, struct why *why)
+                                  const struct listed_channel *old_channel, struct why *why)
 {
-    channel->successor = catalog_find(merge->decider, old->name);
+    channel->successor = catalog_find(merge->decider, old_channel->name);
     if (channel->successor == NULL)
-        channel->successor = add_successor(merge, channel, old);
-    adopt_seqs(merge, channel, old);
-    return read_latest_ms(merge, channel, why);
+        channel->successor = add_successor(merge, channel, old_channel);
+    mark_old_seqs_deleted(merge, channel, old_channel);
+    return read_successor_first_ms(merge, channel, why);
 }
 
 /* Finds the channel of the restored store into which a deleted message returns. Normally this is the channel from which
  * it was deleted. Sets *ret to NULL if no channel can take the message. */
-static enum err find_target(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
+static enum err find_or_create_target(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
                             struct listed_channel **ret, struct why *why)
 {
     struct listed_channel *target = catalog_find(merge->decider, message->decoded.channel);
@@ -189,11 +189,11 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
         bool may_return = false;
         err = check_forgotten_name(merge, channel, message, &may_return, why);
         if (err == OK && may_return && channel->successor == NULL)
-            err = prepare_successor(merge, channel, /* old */ message->listed, why);
+            err = prepare_successor(merge, channel, /* old_channel */ message->listed, why);
 
         /* In a channel, times must ascend with seqs. The message keeps its seq, which puts it before the successor's
-         * own messages. So its time must not exceed latest_ms, the time of the first of those messages. */
-        bool is_in_order = message->decoded.message.timestamp_ms <= channel->latest_ms;
+         * own messages. So its time must not exceed successor_first_ms, the time of the first of those messages. */
+        bool is_in_order = message->decoded.message.timestamp_ms <= channel->successor_first_ms;
         target = may_return && is_in_order ? channel->successor : NULL;
     }
 
@@ -226,19 +226,19 @@ static enum err find_or_add_sender(struct msg_merge *merge, const struct undone_
     *sender = (struct sender){.next = undo->senders,
                               .name = arena_copy(&undo->arena, name),
                               .channel = channel->name,
-                              .row.log_index = UINT64_MAX};
+                              .user_row.log_index = NO_USER_ROW};
     undo->senders = sender;
     map_put(undo->by_sender, buf_bytes(&undo->key), sender);
     *ret = sender;
     if (name.len == 0)
         return OK;
 
-    /* undo_find_job needs the user row to tell whether a job has selected this user's messages. */
+    /* undo_find_other_job needs the user row to tell whether a job has selected this user's messages. */
     struct row_user_channel row;
     enum err err = store_get_user_channel(merge->options.store, /* snapshot */ NULL, merge->options.slot, name,
                                           channel->name, &row);
     if (err == OK)
-        sender->row = row;
+        sender->user_row = row;
     return err == ERR_NOT_FOUND ? OK : merge_check_read(merge, err, why);
 }
 
@@ -250,23 +250,23 @@ static void count_kept(struct undo *undo, struct undone_channel *channel, struct
     buf_put_le64(&undo->key, channel->number);
     buf_put_le64(&undo->key, cause_index);
     buf_put_u8(&undo->key, (uint8_t)kept.reason);
-    struct kept_messages *known = map_find(undo->by_reason, buf_bytes(&undo->key));
-    if (known != NULL) {
-        known->kept.count += kept.count;
+    struct kept_messages *item = map_find(undo->by_reason, buf_bytes(&undo->key));
+    if (item != NULL) {
+        item->kept.count += kept.count;
         return;
     }
 
     kept.job = arena_copy(&undo->arena, kept.job);
-    known = arena_alloc(&undo->arena, sizeof(*known));
-    *known = (struct kept_messages){.kept = kept};
-    *channel->last_kept = known;
-    channel->last_kept = &known->next;
-    map_put(undo->by_reason, buf_bytes(&undo->key), known);
+    item = arena_alloc(&undo->arena, sizeof(*item));
+    *item = (struct kept_messages){.kept = kept};
+    *channel->kept_tail = item;
+    channel->kept_tail = &item->next;
+    map_put(undo->by_reason, buf_bytes(&undo->key), item);
 }
 
 /* Notes that a message returns into `target`: for the report, for the sender's user row, and for the channel row.
  * `channel` is the one from which it was deleted; `target` is that channel or its successor. */
-static void note_returned(struct undone_channel *channel, struct sender *sender, struct listed_channel *target,
+static void account_returned_message(struct undone_channel *channel, struct sender *sender, struct listed_channel *target,
                           const struct backup_row *message)
 {
     uint64_t seq = message->decoded.number;
@@ -297,7 +297,7 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
 
     /* The message stays deleted if a delete that is not undone has asked for it too. */
     const struct claim *other =
-        undo_find_record(&channel->later, seq, message->decoded.message.timestamp_ms, removed_index);
+        undo_find_other_delete(&channel->later, seq, message->decoded.message.timestamp_ms, removed_index);
     if (other != NULL) {
         const struct msg_kept kept = {.count = 1,
                                       .reason = MSG_KEPT_BY_DELETE,
@@ -314,7 +314,7 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
     bool is_certain = false;
     enum err err = find_or_add_sender(merge, channel, message->decoded.message.body.from_uid, &sender, why);
     if (err == OK)
-        err = undo_find_job(merge, channel, sender, &message->decoded.message, removed_index, &job, &is_certain, why);
+        err = undo_find_other_job(merge, channel, sender, &message->decoded.message, removed_index, &job, &is_certain, why);
     if (err != OK)
         return err;
     if (job != NULL) {
@@ -334,11 +334,11 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
 
     /* The message returns if a channel can take it. That can fail if its channel was forgotten, and the name has been
      * used since. */
-    err = find_target(merge, channel, message, ret, why);
+    err = find_or_create_target(merge, channel, message, ret, why);
     if (err == OK && *ret == NULL)
         count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_NAME_USED}, /* cause_index */ 0);
     else if (err == OK)
-        note_returned(channel, sender, *ret, message);
+        account_returned_message(channel, sender, *ret, message);
     return err;
 }
 
@@ -352,7 +352,7 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
     *ret = NULL;
 
     /* Ignore the message if nothing is undone in its channel, or if a newer source has already had it. */
-    if (channel == NULL || ranges_has(&channel->judged, seq))
+    if (channel == NULL || ranges_has(&channel->judged_seqs, seq))
         return OK;
 
     /* All deletes since this source must be known, because any of them may cover the message too. Records can be
@@ -364,8 +364,8 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
         return OK;
 
     /* Once for each source, read the delete records that came after it. */
-    if (!undo->has_read_later) {
-        undo->has_read_later = true;
+    if (!undo->has_later_records) {
+        undo->has_later_records = true;
         enum err err = undo_read_later_records(merge, why);
         if (err != OK)
             return err;
@@ -376,7 +376,7 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
     if (remover == NULL || !remover->is_undone)
         return OK;
 
-    ranges_add(&channel->judged, seq, seq);
+    ranges_add(&channel->judged_seqs, seq, seq);
     return judge_message(merge, channel, message, remover->log_index, ret, why);
 }
 
@@ -386,29 +386,29 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
 
     /* channel->later caches the records that are newer than the source that has just ended. Drop them, so that
      * undo_admit reads them again for the next source. */
-    if (undo->has_read_later) {
+    if (undo->has_later_records) {
         for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next)
             later_records_done(&channel->later);
-        undo->has_read_later = false;
+        undo->has_later_records = false;
     }
 
     /* undo_survey finds the undone records in the delete log. Run it after the first source, and again whenever a
      * source has extended the log into the past. The log is complete after the index complete_after, so such a source
      * has lowered that index. */
-    bool has_more_records = undo->survey_count == 0 || undo->surveyed_after != merge->complete_after;
-    enum err err = has_more_records ? undo_survey(merge, why) : OK;
+    bool needs_survey = undo->survey_count == 0 || undo->complete_after_at_survey != merge->complete_after;
+    enum err err = needs_survey ? undo_survey(merge, why) : OK;
 
     /* The source has the changes between the log indexes scope.since and scope.index. If it has everything from the
      * start, and was made before the first undone delete, an older source cannot bring more messages back. */
     bool has_all_from_start = is_whole && scope.since == 0;
-    if (has_all_from_start && scope.index < undo->first_index)
-        undo->has_read_all = true;
+    if (has_all_from_start && scope.index < undo->first_undone_index)
+        undo->has_enough_sources = true;
     return err;
 }
 
 bool undo_needs_source(const struct undo *undo)
 {
-    return undo->records.count > 0 && !undo->has_read_all;
+    return undo->undone_indexes.count > 0 && !undo->has_enough_sources;
 }
 
 /* ---- the end --------------------------------------------------------------------------------------- */
@@ -441,9 +441,9 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 {
     const struct msg_merge_options *options = &merge->options;
 
-    /* The undone records have removed deleted_count messages, and `judged` has those that were found in a source. The
+    /* The undone records have removed deleted_count messages, and `judged_seqs` has those that were found in a source. The
      * rest stay deleted: no source had them, or the delete log does not reach back to the source that did. */
-    uint64_t judged_count = ranges_size(&channel->judged);
+    uint64_t judged_count = ranges_size(&channel->judged_seqs);
     if (judged_count < channel->deleted_count) {
         const struct msg_kept unseen = {.count = channel->deleted_count - judged_count,
                                         .reason = merge->undo->has_short_log ? MSG_KEPT_SHORT_LOG : MSG_KEPT_NO_SOURCE};

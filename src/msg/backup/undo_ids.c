@@ -49,8 +49,8 @@ static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct
                        "the job %.*s is too old: the delete log no longer has all that it has deleted", (int)id.len,
                        (const char *)id.data);
 
-    /* first_index is where searches for undone records start. All records of a job follow its beginning. */
-    merge->undo->first_index = MIN(merge->undo->first_index, job->log_index);
+    /* first_undone_index is where searches for undone records start. All records of a job follow its beginning. */
+    merge->undo->first_undone_index = MIN(merge->undo->first_undone_index, job->log_index);
     return OK;
 }
 
@@ -185,9 +185,9 @@ static struct undone_channel *find_or_add_channel(struct msg_merge *merge, const
     if (channel == NULL) {
         /* Append a new entry to the undo's list. Its own list, `kept`, starts empty. */
         channel = arena_alloc(&undo->arena, sizeof(*channel));
-        *channel = (struct undone_channel){.number = number, .last_kept = &channel->kept};
-        *undo->last_channel = channel;
-        undo->last_channel = &channel->next;
+        *channel = (struct undone_channel){.number = number, .kept_tail = &channel->kept};
+        *undo->channels_tail = channel;
+        undo->channels_tail = &channel->next;
         map_put_u64(undo->by_number, number, channel);
     }
 
@@ -197,13 +197,13 @@ static struct undone_channel *find_or_add_channel(struct msg_merge *merge, const
 }
 
 /* Adds a record to the undone ones, and counts its messages in the undo's entry for its channel. */
-static void note_undone(struct msg_merge *merge, const struct row_delete_record *record)
+static void mark_undone(struct msg_merge *merge, const struct row_delete_record *record)
 {
     struct undo *undo = merge->undo;
-    if (ranges_has(&undo->records, record->log_index)) /* an earlier survey has found it */
+    if (ranges_has(&undo->undone_indexes, record->log_index)) /* an earlier survey has found it */
         return;
-    ranges_add(&undo->records, record->log_index, record->log_index);
-    undo->first_index = MIN(undo->first_index, record->log_index);
+    ranges_add(&undo->undone_indexes, record->log_index, record->log_index);
+    undo->first_undone_index = MIN(undo->first_undone_index, record->log_index);
 
     struct undone_channel *channel = find_or_add_channel(merge, record);
     channel->deleted_count += record->deleted_count;
@@ -219,7 +219,7 @@ static void note_undone(struct msg_merge *merge, const struct row_delete_record 
 
 /* Marks as undone all records of the named jobs and of `requests`, which has the log index of each request's first
  * record. */
-static enum err find_undone_records(struct msg_merge *merge, const struct split_requests *split,
+static enum err mark_undone_records(struct msg_merge *merge, const struct split_requests *split,
                                     const struct ranges *requests, struct why *why)
 {
     struct store_iter *iter = store_iter_delete_log(merge->options.store, /* snapshot */ NULL, merge->options.slot,
@@ -231,7 +231,7 @@ static enum err find_undone_records(struct msg_merge *merge, const struct split_
         /* check_named_job refuses an erasure, but only if it has the job's row, which may be in a source that is not
          * read yet, or lost. So test each record too. */
         if (is_named && !record->origin.erases && !delete_is_edit(&record->origin))
-            note_undone(merge, record);
+            mark_undone(merge, record);
     }
     return merge_check_read(merge, store_iter_done(iter), why);
 }
@@ -244,7 +244,7 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     /* The survey is repeated when a later source adds older records. Count the surveys, so that cached lists of jobs
      * can be recognized as stale. Also note the log index back to which this one sees the whole delete log. */
     undo->survey_count++;
-    undo->surveyed_after = merge->complete_after;
+    undo->complete_after_at_survey = merge->complete_after;
     if (undo->named_indexes.count == 0 && undo->wanted->jobs_count == 0)
         return OK;
 
@@ -259,7 +259,7 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     if (err == OK && undo->named_indexes.count > 0)
         err = find_named_requests(merge, &split, &requests, why);
     if (err == OK)
-        err = find_undone_records(merge, &split, &requests, why);
+        err = mark_undone_records(merge, &split, &requests, why);
 
     ranges_done(&requests);
     map_free(split.first_of, NULL);
@@ -278,7 +278,7 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
     /* Take the lowest named log index that is not among the undone records. */
     struct ranges unknown = {0};
     ranges_add_all(&unknown, undo->named_indexes.items, undo->named_indexes.count);
-    ranges_subtract(&unknown, &undo->records);
+    ranges_subtract(&unknown, &undo->undone_indexes);
     bool has_unknown = unknown.count > 0;
     uint64_t index = has_unknown ? unknown.items[0].start : 0;
     ranges_done(&unknown);
@@ -301,17 +301,17 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
     uint32_t slot = merge->options.slot;
-    if (undo->records.count == 0)
+    if (undo->undone_indexes.count == 0)
         return OK;
 
     /* The loop changes the delete log, so it reads from a snapshot. */
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
     struct store_iter *iter =
-        store_iter_delete_log(merge->options.store, snapshot, slot, /* channel */ NULL, undo->first_index, UINT64_MAX);
+        store_iter_delete_log(merge->options.store, snapshot, slot, /* channel */ NULL, undo->first_undone_index, UINT64_MAX);
     enum err err = OK;
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (!ranges_has(&undo->records, record->log_index))
+        if (!ranges_has(&undo->undone_indexes, record->log_index))
             continue;
 
         store_remove_delete_record(merge->batch, slot, record);

@@ -93,7 +93,7 @@ static void claims_done(struct claims *claims)
 void later_records_done(struct later_records *later)
 {
     claims_done(&later->removers);
-    claims_done(&later->others);
+    claims_done(&later->not_undone);
     ranges_done(&later->edited);
     free(later->demands);
     *later = (struct later_records){0};
@@ -121,7 +121,7 @@ static void add_demand(struct later_records *later, struct delete_demand demand,
 
 /* Adds what a delete record says about a channel to `later`: the seqs that it has edited or deleted, and its demand.
  * is_undone: the undo takes this record back. */
-static void note_record(struct later_records *later, const struct row_delete_record *record, bool is_undone)
+static void add_later_record(struct later_records *later, const struct row_delete_record *record, bool is_undone)
 {
     if (delete_is_edit(&record->origin)) {
         ranges_add_all(&later->edited, record->ranges, record->ranges_count);
@@ -129,12 +129,12 @@ static void note_record(struct later_records *later, const struct row_delete_rec
     }
 
     /* Two questions are asked later about a deleted message. `removers` tells which record has removed it: the first
-     * one that covers its seq. `others` tells whether a record that is not undone covers it too. */
+     * one that covers its seq. `not_undone` tells whether a record that is not undone covers it too. */
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         const struct claim claim = {record->ranges[i], record->log_index, is_undone, record->origin.erases};
         claims_add(&later->removers, claim);
         if (!is_undone)
-            claims_add(&later->others, claim);
+            claims_add(&later->not_undone, claim);
     }
 
     /* A delete by a retention limit counts as a demand up to its last seq, although its record lists only the messages
@@ -150,11 +150,11 @@ static void note_record(struct later_records *later, const struct row_delete_rec
         add_demand(later, demand, record);
 }
 
-const struct claim *undo_find_record(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
+const struct claim *undo_find_other_delete(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
                                      uint64_t removed_index)
 {
     /* Look for a record whose ranges have the seq, and then for one whose demand covers the message. */
-    const struct claim *ret = claims_find(&later->others, seq);
+    const struct claim *ret = claims_find(&later->not_undone, seq);
     for (uint32_t i = 0; ret == NULL && i < later->demands_count; i++) {
         /* A demand counts only if it came after the removal. An earlier request found the message still there, and
          * would have deleted it if it had meant it. */
@@ -206,13 +206,13 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
         struct undone_channel *channel =
             map_find_u64(channels, named == NULL ? record->trace.number : named->row.number);
         if (channel != NULL)
-            note_record(&channel->later, record, ranges_has(&undo->records, record->log_index));
+            add_later_record(&channel->later, record, ranges_has(&undo->undone_indexes, record->log_index));
     }
     map_free(channels, NULL);
 
     for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next) {
         claims_sort(&channel->later.removers);
-        claims_sort(&channel->later.others);
+        claims_sort(&channel->later.not_undone);
     }
     return merge_check_read(merge, store_iter_done(iter), why);
 }
@@ -255,8 +255,8 @@ static enum answer selects_channel(const struct row_delete_job *job, const struc
     /* When the job ended, it listed the numbers of the channels that it had selected. The answer is unknown if there is
      * no list, for example because there were too many. It is also unknown if this channel had been forgotten by then,
      * because the job could not have listed it. */
-    bool was_gone = channel->forgotten.index != 0 && channel->forgotten.index < job->ended_index;
-    if (job->channels != JOB_CHANNELS_LISTED || was_gone)
+    bool was_forgotten_first = channel->forgotten.index != 0 && channel->forgotten.index < job->ended_index;
+    if (job->channels != JOB_CHANNELS_LISTED || was_forgotten_first)
         return MAYBE;
     return list_has(job->channel_numbers, channel->number) ? YES : NO;
 }
@@ -275,15 +275,15 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
     if (selection->from_uid.len > 0) /* the job is running, or keeps the name to refuse the user's sends */
         return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
 
-    /* The job has ended and has lost the names of its users. But this user may still be ruled out by sender->row, the
+    /* The job has ended and has lost the names of its users. But this user may still be ruled out by sender->user_row, the
      * user's row for this channel in the index of users. When a job ends, it removes the rows of the users that it has
      * selected, and lists in left_rows those that it has to leave. So if the row is older than the job, still exists,
      * and is not listed, the job did not select this user.
      *
      * lists_left_rows says that the list is complete. A missing row has the log index UINT64_MAX, so it is never older
      * than the job. */
-    bool can_use_row = job->lists_left_rows && sender->row.log_index < job->log_index;
-    if (can_use_row && !list_has(job->left_rows, user_row_id(&sender->row)))
+    bool can_use_row = job->lists_left_rows && sender->user_row.log_index < job->log_index;
+    if (can_use_row && !list_has(job->left_rows, user_row_id(&sender->user_row)))
         return NO;
     return MAYBE;
 }
@@ -306,17 +306,17 @@ static bool job_covers_message(const struct row_delete_job *job, const struct ro
 {
     /* A job that was done or cancelled while the message was still there has left it on purpose. That is not true of a
      * job that a legal hold has stopped: it still wants the message gone. */
-    bool has_closed = job->state == DELETE_JOB_DONE || job->state == DELETE_JOB_CANCELLED;
-    bool had_ended = has_closed && job->ended_index < removed_index;
+    bool is_done_or_cancelled = job->state == DELETE_JOB_DONE || job->state == DELETE_JOB_CANCELLED;
+    bool ended_before_removal = is_done_or_cancelled && job->ended_index < removed_index;
     bool is_old_enough = job->selection.before_ms == 0 || message->timestamp_ms < job->selection.before_ms;
-    return !had_ended && is_old_enough && message_id_log_index(message->message_id) < job->log_index;
+    return !ended_before_removal && is_old_enough && message_id_log_index(message->message_id) < job->log_index;
 }
 
-/* Appends the jobs that `range` selects from an index of jobs to undo->jobs, except those that are undone. */
-static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct why *why)
+/* Appends the jobs that `range` selects from an index of jobs to undo->other_jobs, except those that are undone. */
+static enum err append_other_jobs(struct msg_merge *merge, struct job_range range, struct why *why)
 {
     struct undo *undo = merge->undo;
-    struct job_rows found, *jobs = &undo->jobs;
+    struct job_rows found, *jobs = &undo->other_jobs;
     const struct job_source source = {merge->options.store, /* snapshot */ NULL, merge->options.slot,
                                       &undo->jobs_arena};
     enum err err = jobs_find(source, range, &found, /* why */ NULL);
@@ -330,43 +330,43 @@ static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct
     return merge_check_read(merge, err, why);
 }
 
-/* Fills undo->jobs with the jobs that may also want a message deleted which the undo would bring back. These are the
+/* Fills undo->other_jobs with the jobs that may also want a message deleted which the undo would bring back. These are the
  * unfinished jobs (running, or stopped by a legal hold), and those that have changed since the first undone delete.
  * Jobs that are themselves undone are left out. */
-static enum err read_jobs(struct msg_merge *merge, struct why *why)
+static enum err load_other_jobs(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
 
     /* The list is a cache. It is valid until a source adds more rows, which raises survey_count. */
-    if (undo->jobs_survey == undo->survey_count)
+    if (undo->other_jobs_survey_count == undo->survey_count)
         return OK;
 
     arena_clear(&undo->jobs_arena);
-    undo->jobs = (struct job_rows){0};
-    undo->jobs_survey = undo->survey_count;
+    undo->other_jobs = (struct job_rows){0};
+    undo->other_jobs_survey_count = undo->survey_count;
 
-    enum err err = add_jobs(merge, jobs_changed_after(undo->first_index), why);
+    enum err err = append_other_jobs(merge, jobs_changed_after(undo->first_undone_index), why);
     if (err == OK)
-        err = add_jobs(merge, jobs_all_of(JOB_INDEX_HELD), why);
-    return err == OK ? add_jobs(merge, jobs_all_of(JOB_INDEX_RUNNING), why) : err;
+        err = append_other_jobs(merge, jobs_all_of(JOB_INDEX_HELD), why);
+    return err == OK ? append_other_jobs(merge, jobs_all_of(JOB_INDEX_RUNNING), why) : err;
 }
 
-enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,
+enum err undo_find_other_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,
                        const struct row_message *message, uint64_t removed_index, const struct row_delete_job **ret,
                        bool *ret_is_certain, struct why *why)
 {
     struct undo *undo = merge->undo;
     *ret = NULL;
     *ret_is_certain = false;
-    enum err err = read_jobs(merge, why);
+    enum err err = load_other_jobs(merge, why);
     if (err != OK)
         return err;
 
     /* There can be thousands of jobs, and most senders have none. So find out once for each sender whether any job
      * may select it. The answer holds until the next undo_survey, after which there may be more jobs. */
-    const struct job_rows *jobs = &undo->jobs;
-    if (sender->survey != undo->survey_count) {
-        sender->survey = undo->survey_count;
+    const struct job_rows *jobs = &undo->other_jobs;
+    if (sender->checked_at_survey != undo->survey_count) {
+        sender->checked_at_survey = undo->survey_count;
         sender->may_be_selected = false;
         for (uint32_t i = 0; !sender->may_be_selected && i < jobs->count; i++)
             sender->may_be_selected = selects_sender_in_channel(&jobs->rows[i], channel, sender) != NO;

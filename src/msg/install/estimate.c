@@ -37,7 +37,7 @@ enum {
 struct estimate {
     struct msg_source *source;
     uint64_t base;
-    struct msg_source_estimate *ret;
+    struct msg_source_estimate *result;
     struct view view; /* borrows the snapshot of the source */
 };
 
@@ -88,7 +88,7 @@ static enum err measure_messages_from(struct estimate *estimate, uint64_t first,
 static enum err add_channel(struct estimate *estimate, struct channel channel, const struct row_channel *row,
                             struct why *why)
 {
-    struct msg_source_estimate *ret = estimate->ret;
+    struct msg_source_estimate *result = estimate->result;
     struct view *view = &estimate->view;
     enum err err = view_move_with_row(view, channel, row, why);
     if (err != OK)
@@ -98,11 +98,11 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
      * stored. Assume one for each delete (delete_version counts the deletes), but not more than there are deleted
      * messages. Assume also that a range is as large as the channel row. */
     uint64_t ranges_count = MIN(row->delete_version, row->deleted_count);
-    add_rows(&ret->full_bytes, &ret->full_rows, /* visible messages */ view->last_seq - row->deleted_count,
+    add_rows(&result->full_bytes, &result->full_rows, /* visible messages */ view->last_seq - row->deleted_count,
              MESSAGE_OVERHEAD_BYTES + channel.id.len);
-    ret->full_bytes += view->totals.bytes - row->deleted_bytes;
-    add_rows(&ret->full_bytes, &ret->full_rows, 1 + ranges_count, CHANNEL_ROW_BYTES + channel.id.len);
-    if (!ret->delta_possible)
+    result->full_bytes += view->totals.bytes - row->deleted_bytes;
+    add_rows(&result->full_bytes, &result->full_rows, 1 + ranges_count, CHANNEL_ROW_BYTES + channel.id.len);
+    if (!result->delta_possible)
         return OK;
 
     /* A delta sends the messages that were stored after the base. They begin at first_new_seq, which is 0 if there are
@@ -115,12 +115,12 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     if (err != OK)
         return err;
 
-    ret->delta_bytes += bytes;
-    add_rows(&ret->delta_bytes, &ret->delta_rows, count, MESSAGE_OVERHEAD_BYTES + channel.id.len);
+    result->delta_bytes += bytes;
+    add_rows(&result->delta_bytes, &result->delta_rows, count, MESSAGE_OVERHEAD_BYTES + channel.id.len);
 
     /* It also sends the channel row, if the channel has new messages or the row has changed since the base. */
     if (first_new_seq != 0 || row->log_index > estimate->base)
-        add_rows(&ret->delta_bytes, &ret->delta_rows, 1, CHANNEL_ROW_BYTES + channel.id.len);
+        add_rows(&result->delta_bytes, &result->delta_rows, 1, CHANNEL_ROW_BYTES + channel.id.len);
     return OK;
 }
 
@@ -156,17 +156,17 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
 static enum err add_records(struct estimate *estimate, struct why *why)
 {
     struct msg_source *source = estimate->source;
-    struct msg_source_estimate *ret = estimate->ret;
-    add_rows(&ret->full_bytes, &ret->full_rows, source->state.delete_records, RECORD_BYTES);
-    if (!ret->delta_possible)
+    struct msg_source_estimate *result = estimate->result;
+    add_rows(&result->full_bytes, &result->full_rows, source->state.delete_records, RECORD_BYTES);
+    if (!result->delta_possible)
         return OK;
 
     struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL,
                                                     estimate->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        add_rows(&ret->delta_bytes, &ret->delta_rows, 1, RECORD_BYTES + (uint64_t)record->ranges_count * RANGE_BYTES);
-        add_rows(&ret->delta_bytes, &ret->delta_rows, record->ranges_count, DELETED_RANGE_BYTES);
+        add_rows(&result->delta_bytes, &result->delta_rows, 1, RECORD_BYTES + (uint64_t)record->ranges_count * RANGE_BYTES);
+        add_rows(&result->delta_bytes, &result->delta_rows, record->ranges_count, DELETED_RANGE_BYTES);
     }
 
     enum err err = store_iter_done(iter);
@@ -177,14 +177,14 @@ static enum err add_records(struct estimate *estimate, struct why *why)
 static void add_dedup(struct estimate *estimate, uint64_t messages_max)
 {
     const struct slot_state *state = &estimate->source->state;
-    struct msg_source_estimate *ret = estimate->ret;
+    struct msg_source_estimate *result = estimate->result;
     uint64_t rows = 0;
     for (uint32_t i = 0; i < state->generations_count; i++)
         rows += state->generations[i].rows;
 
-    add_rows(&ret->full_bytes, &ret->full_rows, rows, DEDUP_ROW_BYTES);
-    if (ret->delta_possible)
-        add_rows(&ret->delta_bytes, &ret->delta_rows, MIN(rows, messages_max), DEDUP_ROW_BYTES);
+    add_rows(&result->full_bytes, &result->full_rows, rows, DEDUP_ROW_BYTES);
+    if (result->delta_possible)
+        add_rows(&result->delta_bytes, &result->delta_rows, MIN(rows, messages_max), DEDUP_ROW_BYTES);
 }
 
 enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct msg_source_estimate *ret, struct why *why)
@@ -193,7 +193,7 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
     struct msg_source_estimate result = {.full_bytes = VALUES_BYTES, .delta_bytes = VALUES_BYTES};
     result.delta_possible = base >= source->first_base && base <= source->applied.index;
 
-    struct estimate estimate = {.source = source, .base = base, .ret = &result};
+    struct estimate estimate = {.source = source, .base = base, .result = &result};
     estimate.view.store = source->store;
     estimate.view.snapshot = source->snapshot;
     estimate.view.slot = source->slot;

@@ -152,7 +152,7 @@ struct sink_channel {
     uint64_t last_seq;      /* of the last message row that the receiver had before this chunk */
     bool has_deleted_range; /* `deleted_range` is the channel's next deleted range */
     struct row_deleted deleted_range;
-    struct store_iter *deleted_ranges; /* owned */
+    struct store_iter *deleted_iter; /* owned */
 };
 
 struct msg_sink {
@@ -162,20 +162,20 @@ struct msg_sink {
     enum msg_install_kind kind;
     uint64_t base;
     struct raft_pos target;
-    bool has_changed; /* this install, or an unfinished one that it has replaced, has changed rows */
+    bool has_changed_rows; /* this install, or an unfinished one that it has replaced, has changed rows */
 
     /* After the last chunk written: */
-    uint64_t next_number, rows, bytes;
+    uint64_t next_chunk_number, rows, bytes;
     uint64_t counts[STORE_FAMILIES];
     struct buf cursor; /* owned */
 
     struct sink_tally tally;       /* includes the open batch */
     struct sink_tally saved_tally; /* as stored */
     struct store_batch *batch;     /* owned; empty outside msg_sink_rows */
-    bool batch_has_ranges;         /* the open batch changes deleted ranges */
-    struct sink_channel channel;
+    bool has_unwritten_deleted_ranges;         /* the open batch changes deleted ranges */
+    struct sink_channel cached_channel;
     struct store_value value; /* owned */
-    struct buf extra;         /* owned; memory for the ranges of a decoded delete record */
+    struct buf decode_memory;         /* owned; memory for the ranges of a decoded delete record */
 };
 
 /* sink_state.c: adds the sink's progress (STORE_SLOT_SINK) to batch. */
@@ -195,9 +195,9 @@ MUST_USE enum err sink_set_generations(struct msg_sink *sink, struct bytes value
 /* sink_delta.c: merges one row of a delta with what the receiver has. `row` is the decoded form of `raw`. */
 MUST_USE enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                              struct why *why);
-/* Discards what sink->channel has loaded, and closes its iterator. The next message loads its channel again. */
+/* Discards what sink->cached_channel has loaded, and closes its iterator. The next message loads its channel again. */
 void sink_unload_channel(struct msg_sink *sink);
 /* Returns the hash that a row of the family STORE_USERS adds to the digest: a user row, a delete job or a proof. */
-struct hash128 user_row_hash(const struct store_row *row);
+struct hash128 users_family_row_hash(const struct store_row *row);
 
 #endif

@@ -52,9 +52,9 @@ enum err sink_write_batch(struct msg_sink *sink, struct why *why)
     /* A delta keeps an iterator open in its current channel. Close it, because it would not see the new rows. */
     sink_unload_channel(sink);
 
-    /* has_changed is a part of the progress: it tells a later install that this one has touched the rows. */
-    sink->has_changed = sink->has_changed || store_batch_count(sink->batch) > 0;
-    sink->batch_has_ranges = false; /* the write below empties the batch */
+    /* has_changed_rows is a part of the progress: it tells a later install that this one has touched the rows. */
+    sink->has_changed_rows = sink->has_changed_rows || store_batch_count(sink->batch) > 0;
+    sink->has_unwritten_deleted_ranges = false; /* the write below empties the batch */
 
     sink_put_progress(sink, sink->batch);
     enum err err = store_write(sink->store, sink->batch, /* sync */ false, why);
@@ -203,7 +203,7 @@ static enum err add_full_row(struct msg_sink *sink, const struct store_row *row,
         err = tally_dedup_row(sink, row, why);
         break;
     case STORE_USERS:
-        sink_digest_add(sink, user_row_hash(row));
+        sink_digest_add(sink, users_family_row_hash(row));
         if (row->kind != STORE_USERS_JOB)
             break;
         store_put_delete_job(sink->batch, sink->slot, /* old */ NULL,
@@ -224,35 +224,35 @@ static enum err add_full_row(struct msg_sink *sink, const struct store_row *row,
 /* Describes in *why what is wrong with the chunk that is being received, and returns ERR_CORRUPT. */
 static enum err bad_chunk_error(const struct msg_sink *sink, const char *what, struct why *why)
 {
-    return why_set(why, ERR_CORRUPT, "chunk %" PRIu64 " of an install of slot %u: %s", sink->next_number, sink->slot,
+    return why_set(why, ERR_CORRUPT, "chunk %" PRIu64 " of an install of slot %u: %s", sink->next_chunk_number, sink->slot,
                    what);
 }
 
 /* The position of the last row of a full install. The next row must follow it. */
-struct row_order {
+struct row_position {
     enum install_step step;
     struct bytes key;
 };
 
-static struct row_order order_of(const struct install_cursor *at)
+static struct row_position position_of(const struct install_cursor *at)
 {
-    return (struct row_order){at->step, bytes_of(at->key, at->key_len)};
+    return (struct row_position){at->step, bytes_of(at->key, at->key_len)};
 }
 
 /* Returns whether a row of a full install comes after *last, in a later step or with a higher key. Moves *last to
  * the row. */
-static bool advance_order(const struct chunk_row *row, struct row_order *last)
+static bool check_order_and_advance(const struct chunk_row *row, struct row_position *last)
 {
     enum install_step step = step_of_family((enum store_family)row->family);
     bool is_in_order = step > last->step || (step == last->step && bytes_compare(row->key, last->key) > 0);
-    *last = (struct row_order){step, row->key};
+    *last = (struct row_position){step, row->key};
     return is_in_order;
 }
 
 /* Returns whether the cursor that came with a chunk belongs to this install, has the row counts `counts`, and stands
  * at the chunk's last row or later. */
 static bool cursor_matches_rows(const struct msg_sink *sink, const struct install_cursor *cursor,
-                                const uint64_t *counts, struct row_order last)
+                                const uint64_t *counts, struct row_position last)
 {
     if (cursor->kind != sink->kind || cursor->base != sink->base || cursor->target != sink->target.index)
         return false;
@@ -273,21 +273,21 @@ static bool cursor_matches_rows(const struct msg_sink *sink, const struct instal
 /* Checks the rows of a chunk, and adds them to the sink's batch. Counts them in `counts`, by family. The rows of a full
  * install must ascend: each is compared with *last, the position of the row before it, and then becomes *last. */
 static enum err add_chunk_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts,
-                               struct row_order *last, struct why *why)
+                               struct row_position *last, struct why *why)
 {
     struct reader reader = reader_of(rows->rows);
     struct chunk_row raw;
     uint32_t count = 0;
     while (chunk_row_next(&reader, &raw)) {
         struct store_row row;
-        enum err err = store_row_decode((enum store_family)raw.family, raw.key, raw.value, &sink->extra, &row);
+        enum err err = store_row_decode((enum store_family)raw.family, raw.key, raw.value, &sink->decode_memory, &row);
         if (err == ERR_WRONG_FORMAT)
             return why_set(why, err, "unknown version of a row in an install of slot %u", sink->slot);
         if (err != OK)
             return bad_chunk_error(sink, "a damaged row", why);
         if (row.slot != sink->slot)
             return bad_chunk_error(sink, "a row of another slot", why);
-        if (sink->kind == MSG_INSTALL_FULL && !advance_order(&raw, last))
+        if (sink->kind == MSG_INSTALL_FULL && !check_order_and_advance(&raw, last))
             return bad_chunk_error(sink, "rows out of order", why);
 
         if (sink->kind == MSG_INSTALL_FULL)
@@ -310,14 +310,14 @@ static void discard_unwritten(struct msg_sink *sink)
 {
     sink_unload_channel(sink);
     store_batch_clear(sink->batch);
-    sink->batch_has_ranges = false;
+    sink->has_unwritten_deleted_ranges = false;
     sink->tally = sink->saved_tally;
 }
 
 /* Checks and writes the next chunk. After an error, the caller must call discard_unwritten. */
 static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why)
 {
-    assert(rows->number == sink->next_number);
+    assert(rows->number == sink->next_chunk_number);
     /* The previous chunk was either written or taken back. */
     assert(store_batch_count(sink->batch) == 0);
     assert(hash128_is_equal(sink->tally.digest, sink->saved_tally.digest));
@@ -337,7 +337,7 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
      * sink->counts unchanged. */
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
-    struct row_order last = order_of(&previous_cursor);
+    struct row_position last = position_of(&previous_cursor);
     err = add_chunk_rows(sink, rows, counts, &last, why);
     if (err == OK && !cursor_matches_rows(sink, &cursor, counts, last))
         err = bad_chunk_error(sink, "a cursor that does not fit its rows", why);
@@ -346,7 +346,7 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
 
     /* The progress is written in the same batch as the rows, so that both match after a crash. */
     memcpy(sink->counts, counts, sizeof(counts));
-    sink->next_number++;
+    sink->next_chunk_number++;
     sink->rows += rows->count;
     sink->bytes += rows->rows.len;
     buf_clear(&sink->cursor);
@@ -357,11 +357,11 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
 enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why)
 {
     /* A chunk that arrives a second time was written already. */
-    if (rows->number < sink->next_number)
+    if (rows->number < sink->next_chunk_number)
         return OK;
-    if (rows->number > sink->next_number) {
+    if (rows->number > sink->next_chunk_number) {
         return why_set(why, ERR_IGNORED, "received chunk %" PRIu64 " of slot %u, expected chunk %" PRIu64, rows->number,
-                       sink->slot, sink->next_number);
+                       sink->slot, sink->next_chunk_number);
     }
 
     enum err err = write_chunk(sink, rows, why);
@@ -409,7 +409,7 @@ static enum err check_end(struct msg_sink *sink, const struct chunk_end *end, st
     err = cursor_decode(buf_bytes(&sink->cursor), &at, why);
     if (err != OK)
         return err;
-    if (at.step != STEP_DONE || end->number != sink->next_number)
+    if (at.step != STEP_DONE || end->number != sink->next_chunk_number)
         return mismatch_error(sink, "number of chunks", why);
 
     if (end->target.index != sink->target.index || end->target.term != sink->target.term)

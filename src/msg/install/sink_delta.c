@@ -11,7 +11,7 @@
  *
  * A received deleted range replaces all existing deleted ranges inside it, and the messages in the gaps between them.
  * These messages are not read: their digest is the difference of the running totals at both ends of the gap, plus
- * the changes by edits (row_edit.excess). To keep batches small, at most DELETED_RANGES_PER_STEP existing ranges are
+ * the changes by edits (row_edit.excess). To keep batches small, at most DELETED_RANGES_PER_BATCH existing ranges are
  * replaced at a time. After each such step, the store has one valid deleted range for the part that is done.
  *
  * Terms:
@@ -42,7 +42,7 @@
 #include "msg/apply/jobs.h"
 #include "store/ttl.h"
 
-enum { DELETED_RANGES_PER_STEP = 10000, RECORDS_PER_STEP = 1000 };
+enum { DELETED_RANGES_PER_BATCH = 10000, RECORDS_PER_BATCH = 1000 };
 
 /* ---- values of the slot ------------------------------------------------------------------------ */
 /* Removes the delete records with a log index in `range` that the source no longer has, because it has raised its floor
@@ -51,12 +51,12 @@ static enum err remove_old_records(struct msg_sink *sink, struct floor floor, st
 {
     enum err err = OK;
 
-    /* Work in rounds of RECORDS_PER_STEP records, and write the batch between them to keep it small. A round that finds
+    /* Work in rounds of RECORDS_PER_BATCH records, and write the batch between them to keep it small. A round that finds
      * fewer records has reached the end of `range`. */
-    for (uint32_t count = RECORDS_PER_STEP; err == OK && count == RECORDS_PER_STEP;) {
+    for (uint32_t count = RECORDS_PER_BATCH; err == OK && count == RECORDS_PER_BATCH;) {
         struct store_iter *iter =
             store_iter_delete_log(sink->store, NULL, sink->slot, /* channel */ NULL, range.start, range.end);
-        for (count = 0; count < RECORDS_PER_STEP && store_iter_next(iter); count++) {
+        for (count = 0; count < RECORDS_PER_BATCH && store_iter_next(iter); count++) {
             const struct row_delete_record *record = store_iter_delete_record(iter);
             range.start = record->log_index + 1;
             if (floor_removes(floor, record)) {
@@ -70,7 +70,7 @@ static enum err remove_old_records(struct msg_sink *sink, struct floor floor, st
         if (err != OK)
             return sink_fault(sink, err, "delete log", why);
 
-        if (count == RECORDS_PER_STEP)
+        if (count == RECORDS_PER_BATCH)
             err = sink_write_batch(sink, why);
     }
     return err;
@@ -313,7 +313,7 @@ static enum err remove_edits(struct msg_sink *sink, struct channel channel, uint
 
 /*
  * Makes room for the deleted range `received`: removes the existing ranges and messages inside it. One call removes at
- * most DELETED_RANGES_PER_STEP ranges, so it may clear only the first part of `received`. Sets *ret_end to the last seq
+ * most DELETED_RANGES_PER_BATCH ranges, so it may clear only the first part of `received`. Sets *ret_end to the last seq
  * that is cleared, and *ret_at_end to the running totals at that seq.
  */
 static enum err remove_inside_range(struct msg_sink *sink, struct channel channel, const struct row_deleted *received,
@@ -329,7 +329,7 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
 
     /* Remove each existing range. The seqs between it and the previous range are a "gap", whose messages still exist.
      * subtract_gap takes them out of the digest and adds them to to_remove. Their rows are removed at the end. */
-    while (err == OK && count < DELETED_RANGES_PER_STEP && store_iter_next(iter)) {
+    while (err == OK && count < DELETED_RANGES_PER_BATCH && store_iter_next(iter)) {
         const struct row_deleted *existing = store_iter_deleted_row(iter);
         if (existing->start < received->start || existing->end > received->end) {
             err = why_set(why, ERR_CORRUPT,
@@ -353,7 +353,7 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
      * Otherwise one gap is left, up to the end of `received`. */
     *ret_end = next_seq - 1;
     *ret_at_end = totals_before;
-    if (err == OK && count < DELETED_RANGES_PER_STEP) {
+    if (err == OK && count < DELETED_RANGES_PER_BATCH) {
         err = subtract_gap(sink, channel, next_seq, received->end, totals_before, &to_remove, why);
         *ret_end = received->end;
         *ret_at_end = received->at_end;
@@ -380,25 +380,25 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
     /* The cached deleted ranges of the channel are about to become outdated. */
     sink_unload_channel(sink);
 
-    /* The received range can cover too many existing ones for one batch, so work in rounds. `replaced` is the first
+    /* The received range can cover too many existing ones for one batch, so work in rounds. `cleared` is the first
      * part of it that is cleared so far. Usually the first round clears all of it. */
     for (;;) {
-        struct row_deleted replaced = *received;
-        enum err err = remove_inside_range(sink, row->channel, received, &replaced.end, &replaced.at_end, why);
+        struct row_deleted cleared = *received;
+        enum err err = remove_inside_range(sink, row->channel, received, &cleared.end, &cleared.at_end, why);
         if (err != OK)
             return err;
-        assert_in_tests(replaced.end >= received->start);
-        assert_in_tests(replaced.end <= received->end);
+        assert_in_tests(cleared.end >= received->start);
+        assert_in_tests(cleared.end <= received->end);
 
-        sink->batch_has_ranges = true;
-        sink_digest_add(sink, row_deleted_hash(sink->slot, row->channel, &replaced));
-        if (replaced.end == received->end) {
+        sink->has_unwritten_deleted_ranges = true;
+        sink_digest_add(sink, row_deleted_hash(sink->slot, row->channel, &cleared));
+        if (cleared.end == received->end) {
             store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
             return OK;
         }
 
         /* Only a part is done. Store it as a valid deleted range, which the next round replaces like any other. */
-        store_put_deleted(sink->batch, sink->slot, row->channel, &replaced);
+        store_put_deleted(sink->batch, sink->slot, row->channel, &cleared);
         err = sink_write_batch(sink, why);
         if (err != OK)
             return err;
@@ -408,44 +408,44 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
 /* ---- messages ------------------------------------------------------------------------------------------ */
 void sink_unload_channel(struct msg_sink *sink)
 {
-    if (sink->channel.deleted_ranges != NULL) {
+    if (sink->cached_channel.deleted_iter != NULL) {
         /* next_deleted_range has already reported any error. */
-        enum err err = store_iter_done(sink->channel.deleted_ranges);
+        enum err err = store_iter_done(sink->cached_channel.deleted_iter);
         (void)err;
-        sink->channel.deleted_ranges = NULL;
+        sink->cached_channel.deleted_iter = NULL;
     }
-    sink->channel.is_loaded = false;
+    sink->cached_channel.is_loaded = false;
 }
 
-/* Moves to the next deleted range of the channel in sink->channel. After the last one, it closes the iterator. */
+/* Moves to the next deleted range of the channel in sink->cached_channel. After the last one, it closes the iterator. */
 static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
 {
-    struct sink_channel *channel = &sink->channel;
-    channel->has_deleted_range = store_iter_next(channel->deleted_ranges);
+    struct sink_channel *channel = &sink->cached_channel;
+    channel->has_deleted_range = store_iter_next(channel->deleted_iter);
     if (channel->has_deleted_range) {
-        channel->deleted_range = *store_iter_deleted_row(channel->deleted_ranges);
+        channel->deleted_range = *store_iter_deleted_row(channel->deleted_iter);
         return OK;
     }
 
-    struct store_iter *iter = channel->deleted_ranges;
-    channel->deleted_ranges = NULL;
+    struct store_iter *iter = channel->deleted_iter;
+    channel->deleted_iter = NULL;
     enum err err = store_iter_done(iter);
     return err == OK ? OK : sink_fault(sink, err, "deleted ranges", why);
 }
 
-/* Prepares for merging the messages of a channel, from `seq` on. Caches in sink->channel the seq of the receiver's last
+/* Prepares for merging the messages of a channel, from `seq` on. Caches in sink->cached_channel the seq of the receiver's last
  * message, and an iterator over its deleted ranges. Does nothing if this channel is cached already. May write the open
  * batch. */
 static enum err load_channel(struct msg_sink *sink, struct channel channel, uint64_t seq, struct why *why)
 {
-    struct sink_channel *loaded_channel = &sink->channel;
+    struct sink_channel *loaded_channel = &sink->cached_channel;
     struct channel loaded_name = {loaded_channel->type, bytes_of(loaded_channel->id, loaded_channel->id_len)};
     if (loaded_channel->is_loaded && channel_is_equal(loaded_name, channel))
         return OK;
 
     /* The reads below must see the deleted ranges that this chunk has brought. */
     enum err err = OK;
-    if (sink->batch_has_ranges) {
+    if (sink->has_unwritten_deleted_ranges) {
         err = sink_write_batch(sink, why);
         if (err != OK)
             return err;
@@ -464,7 +464,7 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
     else if (err != OK)
         return sink_fault(sink, err, "messages", why);
 
-    loaded_channel->deleted_ranges =
+    loaded_channel->deleted_iter =
         store_iter_deleted(sink->store, NULL, sink->slot, channel, seq, MSG_SEQ_MAX, /* descending */ false);
     err = next_deleted_range(sink, why);
     loaded_channel->is_loaded = err == OK;
@@ -475,9 +475,9 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
  * the deleted ranges only moves forward, so the calls for a channel must have ascending seqs. */
 static enum err check_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, struct why *why)
 {
-    const struct sink_channel *loaded_channel = &sink->channel;
+    const struct sink_channel *loaded_channel = &sink->cached_channel;
     assert(loaded_channel->is_loaded);
-    assert(!sink->batch_has_ranges); /* the iterator cannot see deleted ranges in the open batch */
+    assert(!sink->has_unwritten_deleted_ranges); /* the iterator cannot see deleted ranges in the open batch */
     while (loaded_channel->has_deleted_range && loaded_channel->deleted_range.end < seq) {
         enum err err = next_deleted_range(sink, why); /* updates *loaded_channel */
         if (err != OK)
@@ -509,7 +509,7 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
 
     /* The receiver may have the message already, for example if it is sent because of an edit. Then keep the version
      * that was written later. A seq beyond the receiver's last one is certainly new, which saves the read. */
-    if (seq <= sink->channel.last_seq) {
+    if (seq <= sink->cached_channel.last_seq) {
         struct row_message existing;
         err = store_get_message(sink->store, NULL, sink->slot, row->channel, seq, &sink->value, &existing);
         if (err == OK) {
@@ -530,7 +530,7 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
 }
 
 /* ---- users --------------------------------------------------------------------------------------------- */
-struct hash128 user_row_hash(const struct store_row *row)
+struct hash128 users_family_row_hash(const struct store_row *row)
 {
     if (row->kind == STORE_USERS_PROOF)
         return row_proof_hash(row->slot, &row->proof);
@@ -564,7 +564,7 @@ static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *
 
     if (is_known)
         sink_digest_sub(sink, row_delete_job_hash(sink->slot, &existing));
-    sink_digest_add(sink, user_row_hash(row));
+    sink_digest_add(sink, users_family_row_hash(row));
     store_put_delete_job(sink->batch, sink->slot, /* replaces */ is_known ? &existing : NULL, received);
     return has_removed ? sink_write_batch(sink, why) : OK; /* later reads must see the removal */
 }
@@ -582,7 +582,7 @@ static enum err merge_user_row(struct msg_sink *sink, const struct store_row *ro
         sink_digest_sub(sink, row_user_channel_hash(sink->slot, row->channel, row->from_uid, &existing));
     else if (err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "channels of users", why);
-    sink_digest_add(sink, user_row_hash(row));
+    sink_digest_add(sink, users_family_row_hash(row));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
 }
@@ -600,7 +600,7 @@ static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, 
     if (err != OK && err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "proofs", why);
 
-    sink_digest_add(sink, user_row_hash(row));
+    sink_digest_add(sink, users_family_row_hash(row));
     store_put_proof(sink->batch, sink->slot, &row->proof);
     return OK;
 }

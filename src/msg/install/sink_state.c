@@ -36,8 +36,8 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
     /* Which install this is, and how many chunks, rows and bytes it has written. */
     codec_u8(codec, &kind, /* max */ MSG_INSTALL_FULL);
     codec_check(codec, kind != 0); /* the kinds start at 1 */
-    codec_bool(codec, &sink->has_changed);
-    CODEC_NUMBERS(codec, &sink->base, &sink->target.index, &sink->target.term, &sink->next_number, &sink->rows,
+    codec_bool(codec, &sink->has_changed_rows);
+    CODEC_NUMBERS(codec, &sink->base, &sink->target.index, &sink->target.term, &sink->next_chunk_number, &sink->rows,
                   &sink->bytes);
     for (int i = 0; i < STORE_FAMILIES; i++)
         CODEC_NUMBERS(codec, &sink->counts[i]);
@@ -96,7 +96,7 @@ void msg_sink_free(struct msg_sink *sink)
     store_batch_free(sink->batch);
     store_value_done(&sink->value);
     buf_done(&sink->cursor);
-    buf_done(&sink->extra);
+    buf_done(&sink->decode_memory);
     free(sink);
 }
 
@@ -138,7 +138,7 @@ void msg_sink_info(const struct msg_sink *sink, struct msg_sink_info *ret)
     *ret = (struct msg_sink_info){.kind = sink->kind,
                                   .base = sink->base,
                                   .target = sink->target,
-                                  .next_number = sink->next_number,
+                                  .next_number = sink->next_chunk_number,
                                   .cursor = buf_bytes(&sink->cursor),
                                   .rows = sink->rows,
                                   .bytes = sink->bytes};
@@ -165,7 +165,7 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
     err = load_progress(sink, why);
     if (err == OK && sink->kind == MSG_INSTALL_FULL)
         return why_set(why, ERR_CONFLICT, "slot %u has an unfinished full install", sink->slot);
-    if (err == OK && sink->has_changed && sink->target.index > options->target.index)
+    if (err == OK && sink->has_changed_rows && sink->target.index > options->target.index)
         return why_set(why, ERR_CONFLICT, "slot %u has rows of a delta up to %" PRIu64, sink->slot, sink->target.index);
 
     /* No install is unfinished, so start from the applied state. */
@@ -183,7 +183,7 @@ static void begin_full(struct msg_sink *sink, struct store_batch *batch)
     static const struct row_applied nothing_applied;
     /* An empty slot has one dedup generation. The source's list replaces it when it arrives. */
     sink->tally.state.generations_count = 1;
-    sink->has_changed = true;
+    sink->has_changed_rows = true;
     store_remove_slot_state(batch, sink->slot);
     store_put_applied(batch, sink->slot, &nothing_applied);
 }
@@ -218,7 +218,7 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
     sink->kind = options->kind;
     sink->base = options->base;
     sink->target = options->target;
-    sink->next_number = sink->rows = sink->bytes = 0;
+    sink->next_chunk_number = sink->rows = sink->bytes = 0;
     memset(sink->counts, 0, sizeof(sink->counts));
     buf_clear(&sink->cursor);
     sink->saved_tally = sink->tally;

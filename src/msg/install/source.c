@@ -39,7 +39,7 @@ enum err source_fault(const struct msg_source *source, enum err err, const char 
     return why_set(why, err, "cannot read the %s of slot %u for an install", what, source->slot);
 }
 
-/* The visitor of find_lowest_delta_base. The index of ended jobs ascends by the log index of their last change
+/* The visitor of load_delta_limits. The index of ended jobs ascends by the log index of their last change
  * (entry->number), so the last call leaves the highest one in *changed_index. */
 static bool note_last_job_change(void *changed_index, const struct job_entry *entry)
 {
@@ -48,7 +48,7 @@ static bool note_last_job_change(void *changed_index, const struct job_entry *en
 }
 
 /* Sets first_base, the lowest base from which a delta is possible, and job_changed_index. */
-static enum err find_lowest_delta_base(struct msg_source *source, struct why *why)
+static enum err load_delta_limits(struct msg_source *source, struct why *why)
 {
     /* A delta needs the delete records since the base. And it cannot report that a channel was removed together with
      * its name (FORGET), because no row names that channel any more. */
@@ -75,7 +75,7 @@ enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret
     else
         err = slot_read_state(source->store, source->snapshot, slot, &source->state, why);
     if (err == OK)
-        err = find_lowest_delta_base(source, why);
+        err = load_delta_limits(source, why);
 
     if (err != OK) {
         msg_source_close(source);
