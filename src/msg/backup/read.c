@@ -44,7 +44,7 @@ struct changed_channel {
     struct changed_channel *next; /* in the order of the keys */
     struct channel name;
     struct ranges deleted, edited;
-    struct range appended; /* the seqs of the messages that were stored after `since`; start 0: none */
+    struct range appended;      /* the seqs of the messages that were stored after `since`; start 0: none */
     struct ranges seqs_to_send; /* those, and the seqs of the messages that were edited after `since` */
 };
 
@@ -68,7 +68,7 @@ struct msg_backup {
     struct map *by_name; /* owned; name_key_of -> struct changed_channel */
     struct changed_channel *changed_channels, **changed_tail;
     struct changed_channel *sending_channel; /* the channel whose messages come next */
-    size_t sending_range;            /* the item of its seqs_to_send; the cursor has the last seq sent */
+    size_t sending_range;                    /* the item of its seqs_to_send; the cursor has the last seq sent */
     /* The numbers of the channels whose delete records may have lost their name after `since`. Owned; the values
      * mean nothing. */
     struct map *maybe_forgotten;
@@ -139,7 +139,8 @@ static enum err select_jobs(struct msg_backup *backup, struct why *why)
 
     enum err err = OK;
     for (size_t i = 0; err == OK && i < ARRAY_LEN(lists); i++)
-        err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], collect_job_index, &backup->job_indexes);
+        err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], collect_job_index,
+                               &backup->job_indexes);
     return err == OK ? OK : source_fault(source, err, "delete jobs", why);
 }
 
@@ -311,11 +312,13 @@ static struct changed_channel *find_changed(const struct msg_backup *backup, str
     return map_find(backup->by_name, name_key_of(name, &key_buffer));
 }
 
-/* For a differential backup: appends a channel to the list backup->changed_channels if it has messages newer than `since`, or
- * has any deleted or edited messages. Later sections send the messages and dedup rows that this list calls for.
- * last_index is the log index of the channel's last message or of its row, whichever is later. */
+/* For a differential backup: appends a channel to backup->changed_channels if it has messages newer than `since`, or
+ * has deleted or edited messages of any age. Old deletes and edits count too, because the backup includes the dedup
+ * rows of such messages (includes_dedup_row).
+ * rows.row must be up to date with the channel's last message. last_index is the log index of that message, or that of
+ * the channel row if no message was stored after the row. */
 static enum err list_channel_if_changed(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index,
-                                     struct why *why)
+                                        struct why *why)
 {
     struct name_key key_buffer;
     uint64_t first_new_seq = 0, unused_seq;
@@ -354,16 +357,19 @@ static enum err close_message_iter(struct msg_backup *backup)
     return err;
 }
 
-/* Walks through the messages of the channel in `rows`, and copies the last one to backup->last_key and last_value.
- * last_key is empty if it meets none. Returns false after an error, or if it gives up after STEPS_PER_SEARCH messages.
+/* Steps through the messages of the channel in `rows`, and copies the last one to backup->last_key and last_value.
+ * last_key is empty if the walk meets no message. Returns false after an error, or if it gives up after
+ * STEPS_PER_SEARCH messages. The caller then searches for the last message instead, and reports any error of that
+ * search.
  *
- * When backup->message_iter reaches a message of a later channel, it stays open there for the next call. */
+ * The calls come in the order of the channels' keys, which is also the order of the messages. So when
+ * backup->message_iter reaches a message of a later channel, it stays open there, and the next call needs no seek. */
 static bool walk_to_last_message(struct msg_backup *backup, struct channel_rows rows)
 {
     bool has_row = true; /* an iterator that is still open is at a row */
 
-    /* Messages up to last_seq of the channel row need not be read, so a new iterator starts after them. last_key serves
-     * as the buffer for its start key. */
+    /* The channel row already reflects the messages up to its last_seq, so a new iterator starts after them. last_key
+     * is borrowed as the buffer for the start key. */
     if (backup->message_iter == NULL) {
         store_message_key(rows.slot, rows.channel, rows.row->last_seq, &backup->last_key);
         const struct store_raw_range range = {STORE_MESSAGES, rows.slot, .after = buf_bytes(&backup->last_key)};
@@ -391,9 +397,10 @@ static bool walk_to_last_message(struct msg_backup *backup, struct channel_rows 
     return close_message_iter(backup) == OK && !has_row;
 }
 
-/* Finds the last message of a channel, if it is newer than the channel row. Otherwise returns ERR_NOT_FOUND. Call it
- * for the channels in the order of their keys, because they share one iterator. */
-static enum err find_last_message_after_row(struct msg_backup *backup, struct channel_rows rows, struct found_message *ret)
+/* Finds the last message of a channel, if it was stored after the channel row was last written. Otherwise returns
+ * ERR_NOT_FOUND. Call it for the channels in the order of their keys, because they share one iterator. */
+static enum err find_last_message_after_row(struct msg_backup *backup, struct channel_rows rows,
+                                            struct found_message *ret)
 {
     struct store_row last;
 
@@ -414,7 +421,9 @@ static enum err find_last_message_after_row(struct msg_backup *backup, struct ch
     return last.number > rows.row->last_seq ? OK : ERR_NOT_FOUND;
 }
 
-/* Adds a channel row to the chunk, with the seq, the time and the totals of the channel's last message. */
+/* Adds a channel row to the chunk, with the seq, the time and the totals of the channel's last message. A differential
+ * backup also remembers whether the channel has changed. If the row does not fit, returns OK with writer.is_full
+ * set. */
 static enum err add_channel(struct msg_backup *backup, const struct store_row *stored, struct why *why)
 {
     struct msg_source *source = backup->source;
@@ -439,8 +448,9 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
     if (backup->since != 0)
         return list_channel_if_changed(backup, rows, last_index, why);
 
-    /* A full backup is checked against the slot's digest, which counts the row as it is stored. But count_and_hash_chunk will add
-     * the hash of the updated row. Make up for the difference here. */
+    /* The hashes of a full backup must add up to the slot's digest, which contains hash(stored). But when the chunk is
+     * complete, count_and_hash_chunk adds the hash of what was sent, hash(row). So add hash(stored) - hash(row)
+     * here. */
     backup->digest = hash128_add(backup->digest, hash128_sub(row_hash(stored), row_hash(&row)));
     return OK;
 }
@@ -460,8 +470,9 @@ static bool includes_dedup_row(const struct msg_backup *backup, const struct sto
            (ranges_has(&channel->deleted, row->dedup.seq) || ranges_has(&channel->edited, row->dedup.seq));
 }
 
-/* For a differential backup: adds a deleted range or an edit to its changed_channel, which later decides which dedup
- * rows and messages are sent. It does no harm to add a row twice. */
+/* For a differential backup: records the seqs of a deleted range or an edit in its changed_channel. Later sections send
+ * the dedup rows of these seqs, and the messages that were edited after `since`. A row that does not fit into the chunk
+ * comes here again with the next chunk, which leaves the sets unchanged. */
 static void remember_delete_or_edit(struct msg_backup *backup, const struct backup_row *row)
 {
     struct changed_channel *channel = find_changed(backup, row->decoded.channel);
@@ -519,7 +530,8 @@ static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
         if (channel->appended.start != 0)
             ranges_add(&channel->seqs_to_send, channel->appended.start, channel->appended.end);
         for (; backup->sending_range < channel->seqs_to_send.count; backup->sending_range++) {
-            enum err err = add_message_range(backup, channel->name, channel->seqs_to_send.items[backup->sending_range], why);
+            enum err err =
+                add_message_range(backup, channel->name, channel->seqs_to_send.items[backup->sending_range], why);
             if (err != OK || backup->writer.is_full)
                 return err;
         }
@@ -532,7 +544,8 @@ static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
 
 /* ---- sections -------------------------------------------------------------------------------------- */
 
-/* Adds a stored row other than a message to the chunk, unless the backup leaves it out or the chunk is full. */
+/* Adds a stored row of the current section to the chunk, unless a differential backup leaves it out. If the row does
+ * not fit, returns OK with writer.is_full set. Not used for SECTION_VALUES, SECTION_JOBS and SECTION_MESSAGES. */
 static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct why *why)
 {
     enum section section = backup->section;
@@ -583,8 +596,9 @@ static enum err add_family(struct msg_backup *backup, enum store_family family, 
         writer->is_full = rows_read == ROWS_SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
     }
 
-    /* add_channel may have opened an iterator over messages, which must not stay open until the next chunk. An iterator
-     * that fails is closed at once, so this one has no error to report. */
+    /* For a channel row, add_row looks up the last message, and may leave backup->message_iter open for the next
+     * channel. No iterator may stay open between chunks. Closing it cannot fail: if it had met an error,
+     * walk_to_last_message would have closed it already. */
     (void)close_message_iter(backup);
     enum err iter_err = store_raw_done(raw);
     if (err == OK && iter_err != OK)
@@ -630,6 +644,8 @@ static enum err count_and_hash_chunk(struct msg_backup *backup, struct why *why)
 enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool *ret_is_last, struct why *why)
 {
     struct chunk_writer *writer = &backup->writer;
+
+    /* Empty the chunk of the previous call. The cursor stays where that chunk has ended. */
     buf_clear(&backup->chunk.rows);
     backup->chunk.head.rows.count = 0;
     writer->is_full = false;
@@ -643,7 +659,7 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
 
         /* The section is complete. Move the cursor to the start of the next one. */
         backup->section++;
-        backup->sending_channel = backup->changed_channels; /* the first channel whose messages a differential backup sends */
+        backup->sending_channel = backup->changed_channels; /* only SECTION_MESSAGES uses this */
         writer->at.number = 0;
         writer->at.key_len = 0;
 

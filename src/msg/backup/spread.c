@@ -21,11 +21,11 @@
 /* What all slots together know about one job. */
 struct spread_job {
     struct spread_job *next;
-    struct row_delete_job row; /* from one slot; if possible, one that still has the whole selection */
+    struct row_delete_job row;  /* from one slot; if possible, one that still has the whole selection */
     bool is_cancelled_anywhere; /* in at least one slot */
-    bool blocks_everywhere; /* it still blocks its user in every slot that has it */
-    uint32_t seen_slot_plus_1; /* second pass: the last slot that had the job, plus 1; 0: none yet */
-    bool is_counted;           /* in result.jobs_cancelled */
+    bool blocks_everywhere;     /* it still blocks its user in every slot that has it */
+    uint32_t seen_slot_plus_1;  /* second pass: the last slot that had the job, plus 1; 0: none yet */
+    bool is_counted;            /* in result.jobs_cancelled */
 };
 
 struct spread {
@@ -42,8 +42,9 @@ struct spread {
     struct row_applied applied;
 };
 
-/* Returns whether the row has the job's whole selection. `withheld` has a bit for each condition that an ended job
- * has lost. The name of a blocked user stays in the row although its bit is set. */
+/* Returns whether the row still has all conditions of the job's selection. When a job ends, the names in its conditions
+ * are removed, and `withheld` gets a bit for each such condition. There is one exception: a job that still blocks a
+ * user keeps the user's name (from_uid), although that bit is set too. */
 static bool has_whole_selection(const struct row_delete_job *row)
 {
     int lost_conditions = row->selection.withheld;
@@ -94,7 +95,8 @@ static enum err read_jobs(struct store *store, uint32_t slot, struct arena *aren
     return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", slot);
 }
 
-/* First pass: notes the seq base, the rules and the jobs of a slot. */
+/* First pass: merges the state of one slot into `spread`, which keeps the highest seq base, the newest rules, and all
+ * jobs. The caller clears `scratch` after each slot. */
 static enum err collect_slot_state(struct spread *spread, uint32_t slot, struct arena *scratch, struct why *why)
 {
     struct slot_state state;
@@ -119,7 +121,9 @@ static enum err collect_slot_state(struct spread *spread, uint32_t slot, struct 
     return OK;
 }
 
-/* Writes the row of a job, and updates the digest. old: the row that it replaces, or NULL. */
+/* Adds the row of a job to the batch, marked as changed now. Advances the current slot's applied index by one and
+ * updates its digest, both in spread->applied, which update_slot writes at its end. old: the row that is replaced, or
+ * NULL if the job is new in this slot. */
 static void put_job(struct spread *spread, const struct row_delete_job *old, struct row_delete_job row)
 {
     /* An ended job does not run again, and a block that was lifted does not return. */
@@ -165,8 +169,11 @@ static void update_job(struct spread *spread, const struct spread_job *job, cons
         put_job(spread, old, row);
 }
 
-/* Begins a job in a slot that was read before the job reached it. If no slot has the selection any more, the job
- * cannot run. It is then recorded as cancelled, so that it gets no certificate of erasure. */
+/* Adds a job to the current slot, which was backed up before the job reached it. The job is added as running, or else
+ * as cancelled in two cases:
+ * - It was cancelled in another slot.
+ * - No slot has its whole selection any more, so it is unknown what to delete. Calling the job done would let the
+ *   cluster certify an erasure that has not happened in this slot. */
 static void begin_job(struct spread *spread, struct spread_job *job)
 {
     bool can_run = has_whole_selection(&job->row) && !job->is_cancelled_anywhere;
@@ -184,7 +191,8 @@ static void begin_job(struct spread *spread, struct spread_job *job)
         row.selection.withheld = 0;
     put_job(spread, /* old */ NULL, row);
 
-    /* Count each job that the restore has to cancel once, not once in each slot. */
+    /* The result counts the jobs that are cancelled only because their selection is lost. A job counts once, even if
+     * several slots lack it. */
     if (!can_run && !job->is_cancelled_anywhere && !job->is_counted) {
         job->is_counted = true;
         spread->result.jobs_cancelled++;
@@ -200,8 +208,8 @@ static enum err put_slot_value(struct spread *spread, enum store_slot_key key, c
     store_value_init(&old_buffer);
     enum err err = store_get_slot_value(spread->store, /* snapshot */ NULL, spread->slot, key, &old_buffer, &old);
 
-    /* If the slot has no such row yet, `old` stays empty. A read error can wait until the end: the batch and the digest
-     * are then never written. */
+    /* If the slot has no such row yet, `old` stays empty, and its hash is zero. Going on after a read error does no
+     * harm: the error is returned below, and the caller then writes neither the batch nor the digest. */
     *digest = hash128_sub(*digest, msg_slot_value_hash(spread->slot, key, old));
     *digest = hash128_add(*digest, msg_slot_value_hash(spread->slot, key, buf_bytes(new)));
     store_put_slot_value(spread->batch, spread->slot, key, buf_bytes(new));

@@ -31,8 +31,8 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
     struct undo *undo = alloc(sizeof(*undo));
     *undo = (struct undo){.wanted = wanted,
                           .named_jobs = map_new(),
-                          .first_undone_index = UINT64_MAX,       /* no undone record is known yet */
-                          .channels_tail = &undo->channels, /* the tail of the empty list */
+                          .first_undone_index = UINT64_MAX, /* no undone record is known yet */
+                          .channels_tail = &undo->channels,
                           .by_number = map_new(),
                           .by_sender = map_new(),
                           .by_reason = map_new()};
@@ -77,19 +77,25 @@ void undo_free(struct undo *undo)
 static struct listed_channel *add_successor(struct msg_merge *merge, const struct undone_channel *channel,
                                             const struct listed_channel *old_channel)
 {
-    /* Each channel has a number that identifies it without its name. The remaining records say that the old number is
-     * forgotten, so the successor needs a new one. A number is made like a message id, from the log index that created
-     * the channel. Use that of the entry that has forgotten the old channel. */
+    /* Each channel has a number that identifies it without its name. The successor needs a new number, because the
+     * records that stay in the delete log use the old one for a forgotten channel. A channel number has the format of a
+     * message id, and contains the log index at which the channel was created. Treat the successor as created at the
+     * index at which the old channel was forgotten. */
     uint64_t index = channel->forgotten.index;
-    const struct row_channel row = {
-        .log_index = index, .created_ms = old_channel->row.created_ms, .number = message_id_of(0, index, 0)};
+    const struct row_channel row = {.log_index = index,
+                                    .created_ms = old_channel->row.created_ms,
+                                    .number = message_id_of(/* slot */ 0, index, /* position */ 0)};
     return catalog_add_channel(merge->decider, old_channel->name, &row);
 }
 
-/* Prepares a successor to take back the messages of a forgotten channel, which had the seqs 1 to last_seq. A message
- * keeps its seq when it returns. So in the successor, these seqs must be deleted, but not skipped.
- * old_channel: the forgotten channel, as the current source has it. */
-static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_channel *channel, const struct listed_channel *old_channel)
+/* Makes the seqs of a forgotten channel count as ordinary deleted seqs of channel->successor, so that messages can
+ * return to them. old_channel: the forgotten channel, as the current source has it.
+ *
+ * For example, the forgotten channel had the seqs 1 to 100. A new channel of the same name then began at 101, and lists
+ * 1 to 100 both as deleted and as skipped (never used). After this call they are only deleted, except for those that
+ * the forgotten channel itself had skipped. */
+static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_channel *channel,
+                                  const struct listed_channel *old_channel)
 {
     struct listed_channel *successor = channel->successor;
     struct row_channel *row = &successor->row;
@@ -99,16 +105,16 @@ static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_c
         row->last_seq = last_seq;
         row->last_timestamp_ms = MAX(old_channel->row.last_timestamp_ms, channel->forgotten.time_ms);
 
-        /* An import ignores the messages up to import_position, so that repeating it brings no deleted message back.
-         * The old position was lost with the channel, so ignore all messages from before the channel was forgotten.
-         * The count is 1 because 0 would mean that no position is set. */
+        /* A channel remembers in import_position how far a bulk import of messages has come, so that repeating the
+         * import brings no deleted message back. That position was lost with the channel. Set it to the time at which
+         * the channel was forgotten, so that imports ignore all older messages. A count of 0 would mean "not set". */
         row->import_position = (struct import_position){.time_ms = channel->forgotten.time_ms, .count = 1};
         ranges_add(&successor->deleted, 1, last_seq);
     }
 
-    /* A successor with messages of its own began by skipping the seqs up to last_seq, which also put them among
-     * its deleted ranges. Only its list of skipped seqs must be rebuilt. Both lists come from sources, so invalid
-     * ranges are ignored. Above last_seq, keep what the successor has skipped. */
+    /* The seqs up to last_seq are now deleted in either case. Rebuild the list of skipped seqs from two parts, ignoring
+     * any invalid range (start > end) that a source has supplied. Above last_seq, keep what the successor has
+     * skipped. */
     struct ranges skipped = {0};
     for (uint32_t i = 0; i < skipped_count(row->skipped); i++) {
         struct range range = skipped_at(row->skipped, i);
@@ -141,23 +147,25 @@ static enum err read_successor_first_ms(struct msg_merge *merge, struct undone_c
     return merge_check_read(merge, store_iter_done(iter), why);
 }
 
-/* Finds out whether a message of a forgotten channel may return. It must not if a request may have asked to delete it
- * after the channel was forgotten. The slot keeps a row for each forgotten name, which tells this. The key of the row
- * is a hash of the name, its pseudonym. */
+/* Sets *ret_may_return to false if someone may have asked to delete this message after its channel was forgotten, and
+ * otherwise to true. Such a request leaves no delete record, because a record would contain the forgotten name. Instead
+ * it extends the seal, in a row that the slot keeps under a hash of the name (its pseudonym). */
 static enum err check_forgotten_name(struct msg_merge *merge, const struct undone_channel *channel,
                                      const struct backup_row *message, bool *ret_may_return, struct why *why)
 {
     struct pseudonym id_memory;
-    struct forgotten row;
+    struct forgotten row; /* all zero if the name has no row */
     enum err err = store_get_forgotten(merge->options.store, /* snapshot */ NULL, merge->options.slot,
                                        pseudonym_of(channel->name, merge->state.name_key, &id_memory), &row);
 
     /* Later requests have asked to delete all messages up to sealed_seq, and all from before sealed_ms. */
     uint64_t seq = message->decoded.number;
     bool is_sealed = seq <= row.sealed_seq || message->decoded.message.timestamp_ms < row.sealed_ms;
-    /* The record that forgot the channel must itself be undone (forgotten.index != 0). The channel must also be the
-     * last one that was forgotten under this name, in which case the row has its last seq. If a later channel was
-     * forgotten too, its records have lost the name, so nobody can tell what they asked to delete. */
+
+    /* A name can be forgotten, used by a new channel, and forgotten again. Deletes in that second channel may cover
+     * this message too, but their records can no longer be found by the name. So this channel must be the last one
+     * forgotten under its name; the row then has this channel's last seq. forgotten.index is 0 if the record that
+     * forgot the channel is not undone, and then nothing returns either. */
     bool is_last_forgotten = channel->forgotten.index != 0 && row.last_seq == channel->forgotten.last_seq;
     *ret_may_return = is_last_forgotten && !is_sealed;
     return merge_check_read(merge, err, why);
@@ -177,8 +185,8 @@ static enum err prepare_successor(struct msg_merge *merge, struct undone_channel
 
 /* Finds the channel of the restored store into which a deleted message returns. Normally this is the channel from which
  * it was deleted. Sets *ret to NULL if no channel can take the message. */
-static enum err find_or_create_target(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
-                            struct listed_channel **ret, struct why *why)
+static enum err find_or_create_target(struct msg_merge *merge, struct undone_channel *channel,
+                                      const struct backup_row *message, struct listed_channel **ret, struct why *why)
 {
     struct listed_channel *target = catalog_find(merge->decider, message->decoded.channel);
     enum err err = OK;
@@ -192,7 +200,7 @@ static enum err find_or_create_target(struct msg_merge *merge, struct undone_cha
             err = prepare_successor(merge, channel, /* old_channel */ message->listed, why);
 
         /* In a channel, times must ascend with seqs. The message keeps its seq, which puts it before the successor's
-         * own messages. So its time must not exceed successor_first_ms, the time of the first of those messages. */
+         * own messages, so it must not be later than the first of them. prepare_successor has read that time. */
         bool is_in_order = message->decoded.message.timestamp_ms <= channel->successor_first_ms;
         target = may_return && is_in_order ? channel->successor : NULL;
     }
@@ -221,7 +229,6 @@ static enum err find_or_add_sender(struct msg_merge *merge, const struct undone_
     if (*ret != NULL)
         return OK;
 
-    /* row.log_index stays UINT64_MAX if there is no user row. */
     struct sender *sender = arena_alloc(&undo->arena, sizeof(*sender));
     *sender = (struct sender){.next = undo->senders,
                               .name = arena_copy(&undo->arena, name),
@@ -242,8 +249,9 @@ static enum err find_or_add_sender(struct msg_merge *merge, const struct undone_
     return err == ERR_NOT_FOUND ? OK : merge_check_read(merge, err, why);
 }
 
-/* Counts messages that stay deleted, for the report, in one item for each channel, reason and cause. cause_index: the
- * log index of the delete or job in `kept`, or 0 if the reason involves neither. */
+/* Adds kept.count messages that stay deleted to the channel's report, channel->kept. Messages with the same reason and
+ * the same cause share one item. cause_index: the log index of the delete or job that keeps them deleted, or 0 if the
+ * reason involves neither. */
 static void count_kept(struct undo *undo, struct undone_channel *channel, struct msg_kept kept, uint64_t cause_index)
 {
     buf_clear(&undo->key);
@@ -266,8 +274,8 @@ static void count_kept(struct undo *undo, struct undone_channel *channel, struct
 
 /* Notes that a message returns into `target`: for the report, for the sender's user row, and for the channel row.
  * `channel` is the one from which it was deleted; `target` is that channel or its successor. */
-static void account_returned_message(struct undone_channel *channel, struct sender *sender, struct listed_channel *target,
-                          const struct backup_row *message)
+static void account_returned_message(struct undone_channel *channel, struct sender *sender,
+                                     struct listed_channel *target, const struct backup_row *message)
 {
     uint64_t seq = message->decoded.number;
     struct range *seqs = &channel->returned_seqs;
@@ -287,8 +295,9 @@ static void account_returned_message(struct undone_channel *channel, struct send
     target->row.last_timestamp_ms = MAX(target->row.last_timestamp_ms, message->decoded.message.timestamp_ms);
 }
 
-/* Decides about a message that the undone record at removed_index has removed. If the message returns, sets *ret to
- * its channel. Otherwise counts it with the reason why it stays deleted. */
+/* Decides whether a deleted message returns. removed_index is the log index of the undone record that has removed it.
+ * If it returns, sets *ret to the channel into which the caller must write it. Otherwise *ret, which must be NULL at
+ * the call, stays NULL, and the message is counted for the report with the reason why it stays deleted. */
 static enum err judge_message(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
                               uint64_t removed_index, struct listed_channel **ret, struct why *why)
 {
@@ -314,7 +323,8 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
     bool is_certain = false;
     enum err err = find_or_add_sender(merge, channel, message->decoded.message.body.from_uid, &sender, why);
     if (err == OK)
-        err = undo_find_other_job(merge, channel, sender, &message->decoded.message, removed_index, &job, &is_certain, why);
+        err = undo_find_other_job(merge, channel, sender, &message->decoded.message, removed_index, &job, &is_certain,
+                                  why);
     if (err != OK)
         return err;
     if (job != NULL) {
@@ -363,7 +373,8 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
     if (has_short_log)
         return OK;
 
-    /* Once for each source, read the delete records that came after it. */
+    /* Fill `later` of all channels with the delete records that came after this source. This happens once for each
+     * source: undo_end_source clears the flag. */
     if (!undo->has_later_records) {
         undo->has_later_records = true;
         enum err err = undo_read_later_records(merge, why);
@@ -392,9 +403,9 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
         undo->has_later_records = false;
     }
 
-    /* undo_survey finds the undone records in the delete log. Run it after the first source, and again whenever a
-     * source has extended the log into the past. The log is complete after the index complete_after, so such a source
-     * has lowered that index. */
+    /* undo_survey searches the delete log of the new store for the undone records. Run it after the first source, and
+     * again if this source has supplied older records. That shows in merge->complete_after, the index above which all
+     * records are supplied: a backup of the changes from 100 to 200 lowers it from 200 to 100. */
     bool needs_survey = undo->survey_count == 0 || undo->complete_after_at_survey != merge->complete_after;
     enum err err = needs_survey ? undo_survey(merge, why) : OK;
 
@@ -463,15 +474,18 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    /* undo_remove needs all undone records, which undo_survey finds in the delete log. undo_end_source repeats the
-     * survey only when a source extends the log without a gap. A log that is still incomplete (complete_after > 0)
-     * may have records from an older source below a gap, so survey it once more. */
+
+    /* undo_remove removes only the undone records that undo_survey has found, and the last survey can be out of date if
+     * the sources leave a gap (complete_after > 0). For example, one source has the changes after log index 200, and
+     * the next those up to 180. complete_after then stays at 200, so undo_end_source has not surveyed the records of
+     * the second source. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);
 
+    /* Each user who has got a message back (returned.first_seq != 0) needs a user row. The entries with an empty name
+     * stand for messages without a sender. */
     for (const struct sender *sender = undo->senders; err == OK && sender != NULL; sender = sender->next)
-        /* first_seq is 0 if none of the sender's messages has returned. */
         if (sender->name.len > 0 && sender->returned.first_seq != 0)
             err = put_user_row(merge, sender, why);
 

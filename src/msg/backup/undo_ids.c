@@ -29,12 +29,13 @@ static bool is_of_named_job(const struct undo *undo, const struct row_delete_rec
 
 /* ---- jobs ------------------------------------------------------------------------------------------ */
 
-/* Checks that a job which the operator has named can be undone. A job that is not in the new store passes, because a
- * later source may still supply it. remove_job reports an id that no source knows. */
+/* Checks that a job which the operator has named can be undone, and lowers undo->first_undone_index to the job's
+ * beginning. A job that is not in the new store passes, because a later source may still supply it. remove_job reports
+ * an id that no source knows. */
 static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
 {
     struct job_rows found;
-    enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, NULL);
+    enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, /* why */ NULL);
     if (err != OK || found.count == 0)
         return merge_check_read(merge, err, why);
 
@@ -49,7 +50,7 @@ static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct
                        "the job %.*s is too old: the delete log no longer has all that it has deleted", (int)id.len,
                        (const char *)id.data);
 
-    /* first_undone_index is where searches for undone records start. All records of a job follow its beginning. */
+    /* All records of a job come after job->log_index, at which it began. */
     merge->undo->first_undone_index = MIN(merge->undo->first_undone_index, job->log_index);
     return OK;
 }
@@ -60,19 +61,19 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
 {
     uint32_t slot = merge->options.slot;
     struct job_rows found;
-    enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, NULL);
+    enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, /* why */ NULL);
     if (err != OK)
         return merge_check_read(merge, err, why);
 
-    /* Every job begins in slot 0, and reaches the other slots later. So only slot 0 can show that an id is wrong, and
-     * only if the sources have supplied all of its rows. In the other cases, a missing job is no error: there is just
-     * nothing to remove. */
+    /* A missing job proves that the id is wrong only if this slot must have it. That is so in slot 0, where every job
+     * begins; other slots may have been backed up before the job reached them. The slot must also have had a source
+     * (decider != NULL), and no older backup may be missing (lacks_old_records). */
     bool has_all_jobs = slot == 0 && merge->decider != NULL && !merge->result.lacks_old_records;
     if (found.count == 0 && has_all_jobs)
         return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
                        (int)id.len, (const char *)id.data);
 
-    /* jobs_remove returns the hash of the removed row. */
+    /* jobs_remove returns the hash of the removed row. If `found` is empty, this changes nothing. */
     merge_sub_hash(merge, jobs_remove(merge->batch, slot, &found));
     return OK;
 }
@@ -116,7 +117,7 @@ static enum err check_named_record(struct msg_merge *merge, const struct row_del
 
     /* The request id is either that of a plain delete, which is fine, or that of a job which is not named. */
     struct job_rows job;
-    enum err err = jobs_find_id(job_source_of(merge, scratch), record->origin.request_id, &job, NULL);
+    enum err err = jobs_find_id(job_source_of(merge, scratch), record->origin.request_id, &job, /* why */ NULL);
     if (err != OK || job.count == 0)
         return merge_check_read(merge, err, why);
     return why_set(why, ERR_CONFLICT,
@@ -137,9 +138,12 @@ static uint64_t first_part_of(const struct split_requests *split, uint64_t log_i
     return first == NULL ? log_index : *first;
 }
 
-/* Finds the requests to which the named records belong, and checks that these records can be undone. A request can be
- * split into several records (parts), and is identified by the log index of its first part. Adds these indexes to *ret.
- * Also notes in `split` the first part of every split request in the log. */
+/* Adds to *ret the requests to which the named records belong, and checks that these records can be undone. A request
+ * can be split into several records (parts), and is identified by the log index of its first part. For example, if a
+ * request has the parts 10, 12 and 15, and the operator has named 12, *ret gets 10.
+ *
+ * Also fills split->first_of for all split requests in the log (12 -> 10, 15 -> 10), so that the caller can find the
+ * other parts. */
 static enum err find_named_requests(struct msg_merge *merge, struct split_requests *split, struct ranges *ret,
                                     struct why *why)
 {
@@ -183,7 +187,6 @@ static struct undone_channel *find_or_add_channel(struct msg_merge *merge, const
     uint64_t number = listed == NULL ? record->trace.number : listed->row.number;
     struct undone_channel *channel = map_find_u64(undo->by_number, number);
     if (channel == NULL) {
-        /* Append a new entry to the undo's list. Its own list, `kept`, starts empty. */
         channel = arena_alloc(&undo->arena, sizeof(*channel));
         *channel = (struct undone_channel){.number = number, .kept_tail = &channel->kept};
         *undo->channels_tail = channel;
@@ -228,8 +231,8 @@ static enum err mark_undone_records(struct msg_merge *merge, const struct split_
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_named =
             ranges_has(requests, first_part_of(split, record->log_index)) || is_of_named_job(merge->undo, record);
-        /* check_named_job refuses an erasure, but only if it has the job's row, which may be in a source that is not
-         * read yet, or lost. So test each record too. */
+        /* Erasures and edits are never undone. Naming one has normally caused an error before this point. But a job is
+         * checked by its row, which may be lost, or in a source that is not read yet. So test each record too. */
         if (is_named && !record->origin.erases && !delete_is_edit(&record->origin))
             mark_undone(merge, record);
     }
@@ -306,8 +309,8 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
 
     /* The loop changes the delete log, so it reads from a snapshot. */
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
-    struct store_iter *iter =
-        store_iter_delete_log(merge->options.store, snapshot, slot, /* channel */ NULL, undo->first_undone_index, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(merge->options.store, snapshot, slot, /* channel */ NULL,
+                                                    undo->first_undone_index, UINT64_MAX);
     enum err err = OK;
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
@@ -318,8 +321,8 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
         merge_sub_hash(merge, row_delete_record_hash(slot, record));
         merge->state.delete_records--;
 
-        /* Some records at or below the floor still exist, because those of clients' deletes can be kept longer than the
-         * rest. The slot counts them a second time, in kept_count. */
+        /* floor.kept_count is the number of records that still exist at or below the floor. There are such records
+         * because those of clients' deletes can be kept longer than the rest. */
         if (record->log_index <= merge->state.floor.index)
             merge->state.floor.kept_count--;
         err = merge_write_if_full(merge, why);

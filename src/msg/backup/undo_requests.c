@@ -137,11 +137,11 @@ static void add_later_record(struct later_records *later, const struct row_delet
             claims_add(&later->not_undone, claim);
     }
 
-    /* A delete by a retention limit counts as a demand up to its last seq, although its record lists only the messages
-     * that still existed. For example, if an undone delete has removed 1 to 5, and the limit then 6 to 9, the limit
-     * wants 1 to 5 gone too. The exception is a message whose own time to live (ttl) has run out: that says nothing
-     * about older messages. */
-    struct delete_demand demand = record->origin.demand;
+    /* A retention limit deletes the oldest messages of a channel, but its record lists only those that still existed.
+     * For example, if an undone delete has removed 1 to 5, and the limit then 6 to 9, the limit wants 1 to 5 gone too.
+     * So treat the record as a demand for everything up to 9. This does not hold for a message whose own time to live
+     * (ttl) has run out, which says nothing about older messages. */
+    struct delete_demand demand = record->origin.demand; /* last_seq is 0 if the record has no demand */
     bool is_by_limit = delete_is_by_retention(&record->origin) &&
                        !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
     if (is_by_limit && record->ranges_count > 0)
@@ -151,7 +151,7 @@ static void add_later_record(struct later_records *later, const struct row_delet
 }
 
 const struct claim *undo_find_other_delete(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
-                                     uint64_t removed_index)
+                                           uint64_t removed_index)
 {
     /* Look for a record whose ranges have the seq, and then for one whose demand covers the message. */
     const struct claim *ret = claims_find(&later->not_undone, seq);
@@ -210,6 +210,7 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
     }
     map_free(channels, NULL);
 
+    /* The claims were added in the order of the log, but claims_find does a binary search by seq. */
     for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next) {
         claims_sort(&channel->later.removers);
         claims_sort(&channel->later.not_undone);
@@ -275,13 +276,12 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
     if (selection->from_uid.len > 0) /* the job is running, or keeps the name to refuse the user's sends */
         return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
 
-    /* The job has ended and has lost the names of its users. But this user may still be ruled out by sender->user_row, the
-     * user's row for this channel in the index of users. When a job ends, it removes the rows of the users that it has
-     * selected, and lists in left_rows those that it has to leave. So if the row is older than the job, still exists,
-     * and is not listed, the job did not select this user.
+    /* The job has ended and no longer has the names of its users. But this user can still be ruled out by the user row,
+     * which says that the user has written in this channel. When a job ends, each user row that it selects is either
+     * removed, or listed in job->left_rows. So if the row is older than the job, still exists, and is not listed, the
+     * job did not select this user.
      *
-     * lists_left_rows says that the list is complete. A missing row has the log index UINT64_MAX, so it is never older
-     * than the job. */
+     * lists_left_rows says that the list is complete. A missing row (NO_USER_ROW) is never older than the job. */
     bool can_use_row = job->lists_left_rows && sender->user_row.log_index < job->log_index;
     if (can_use_row && !list_has(job->left_rows, user_row_id(&sender->user_row)))
         return NO;
@@ -304,8 +304,8 @@ static enum answer selects_sender_in_channel(const struct row_delete_job *job, c
 static bool job_covers_message(const struct row_delete_job *job, const struct row_message *message,
                                uint64_t removed_index)
 {
-    /* A job that was done or cancelled while the message was still there has left it on purpose. That is not true of a
-     * job that a legal hold has stopped: it still wants the message gone. */
+    /* A job that was done or cancelled while the message still existed has not deleted it, and never would have. A job
+     * that a legal hold has stopped is different: it still wants the message gone. */
     bool is_done_or_cancelled = job->state == DELETE_JOB_DONE || job->state == DELETE_JOB_CANCELLED;
     bool ended_before_removal = is_done_or_cancelled && job->ended_index < removed_index;
     bool is_old_enough = job->selection.before_ms == 0 || message->timestamp_ms < job->selection.before_ms;
@@ -352,8 +352,8 @@ static enum err load_other_jobs(struct msg_merge *merge, struct why *why)
 }
 
 enum err undo_find_other_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,
-                       const struct row_message *message, uint64_t removed_index, const struct row_delete_job **ret,
-                       bool *ret_is_certain, struct why *why)
+                             const struct row_message *message, uint64_t removed_index,
+                             const struct row_delete_job **ret, bool *ret_is_certain, struct why *why)
 {
     struct undo *undo = merge->undo;
     *ret = NULL;

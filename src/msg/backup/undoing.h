@@ -35,7 +35,7 @@ struct later_demand {
 /* What the delete log says of a channel, from the log index of the current source on. */
 struct later_records {
     struct claims removers;       /* all deletes. The first one of a seq has removed its message */
-    struct claims not_undone;         /* the deletes that are not undone */
+    struct claims not_undone;     /* the deletes that are not undone */
     struct ranges edited;         /* owned */
     struct later_demand *demands; /* owned; oldest first, without those that a later one includes */
     uint32_t demands_count, demands_capacity;
@@ -63,7 +63,7 @@ struct undone_channel {
 
     /* Of a forgotten channel: the channel that has its name now, and takes its messages. */
     struct listed_channel *successor; /* borrowed; NULL: not yet known */
-    uint64_t successor_first_ms;               /* a message with a later time would be out of order there */
+    uint64_t successor_first_ms;      /* a message with a later time would be out of order there */
 
     struct ranges judged_seqs; /* owned; the seqs that have returned or are in `kept` */
     uint64_t returned_count;
@@ -80,7 +80,7 @@ struct sender {
     struct bytes name;
     struct channel channel;
     struct row_user_channel user_row; /* in the deciding source; log_index is NO_USER_ROW if it has none */
-    uint32_t checked_at_survey;                  /* the value of undo.survey_count for which may_be_selected is valid */
+    uint32_t checked_at_survey;       /* the value of undo.survey_count for which may_be_selected is valid */
     bool may_be_selected;             /* some job may select this user in this channel */
     struct row_user_channel returned; /* covers the messages that have returned; first_seq 0: none has */
 };
@@ -94,10 +94,10 @@ struct undo {
     struct map *named_jobs;        /* owned; id -> one of its copies in wanted->jobs */
 
     /* The results of undo_survey, which searches the delete log for the undone records. */
-    uint32_t survey_count;   /* how often it has run */
+    uint32_t survey_count;             /* how often it has run */
     uint64_t complete_after_at_survey; /* msg_merge.complete_after at the last time */
-    struct ranges undone_indexes;   /* owned; the log indexes of all undone records that are written */
-    uint64_t first_undone_index;    /* nothing is undone below this log index; UINT64_MAX: nothing in this slot is */
+    struct ranges undone_indexes;      /* owned; the log indexes of all undone records that are written */
+    uint64_t first_undone_index;       /* nothing is undone below this log index; UINT64_MAX: nothing in this slot is */
     struct undone_channel *channels, **channels_tail;
     struct map *by_number; /* owned; of the channels */
 
@@ -111,9 +111,9 @@ struct undo {
     struct map *by_reason; /* owned; the channel's number, a reason and a log index -> struct kept_messages */
     struct buf key;        /* owned; of these two maps */
 
-    bool has_later_records; /* each channel's `later` is that of the current source */
-    bool has_enough_sources;   /* a whole full source from before first_undone_index was read */
-    bool has_short_log;  /* a source was of no use, because the delete log is not complete since then */
+    bool has_later_records;  /* each channel's `later` is that of the current source */
+    bool has_enough_sources; /* a whole full source from before first_undone_index was read */
+    bool has_short_log;      /* a source was of no use, because the delete log is not complete since then */
 };
 
 /* ---- undo_ids.c ------------------------------------------------------------------------------------ */
@@ -134,13 +134,13 @@ const struct claim *claims_find(const struct claims *claims, uint64_t seq); /* N
 /* Finds a record that is not undone, and has asked for a message too; NULL: there is none. removed_index: of the record
  * that has removed the message. */
 const struct claim *undo_find_other_delete(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
-                                     uint64_t removed_index);
+                                           uint64_t removed_index);
 /* Finds a job that keeps a message deleted: one that is not undone, and that selects the message or may select it.
  * *ret_is_certain is false in the latter case. *ret is NULL if there is no such job, and is valid until the next
  * undo_survey. sender: the message's author, in which this function caches whether any job may select that user.
  * removed_index: the log index of the undone record that has removed the message. */
-MUST_USE enum err undo_find_other_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,
-                                const struct row_message *message, uint64_t removed_index,
-                                const struct row_delete_job **ret, bool *ret_is_certain, struct why *why);
+MUST_USE enum err undo_find_other_job(struct msg_merge *merge, const struct undone_channel *channel,
+                                      struct sender *sender, const struct row_message *message, uint64_t removed_index,
+                                      const struct row_delete_job **ret, bool *ret_is_certain, struct why *why);
 
 #endif

@@ -95,7 +95,7 @@ void cursor_encode(const struct install_cursor *cursor, struct buf *ret)
 enum err cursor_decode(struct bytes bytes, struct install_cursor *ret, struct why *why)
 {
     struct codec codec = codec_reader(bytes, /* arena */ NULL);
-    ret->id_len = ret->key_len = 0;
+    ret->id_len = ret->key_len = 0; /* cursor_fields reads these two before it sets them */
     cursor_fields(&codec, ret);
     if (!codec_is_done(&codec) || !is_valid_position(ret))
         return why_set(why, ERR_BAD_FORMAT, "malformed install cursor (%zu bytes)", bytes.len);

@@ -48,7 +48,8 @@ static void add_rows(uint64_t *bytes, uint64_t *rows, uint64_t count, uint64_t b
     *rows += count;
 }
 
-/* Counts the visible messages of the channel in estimate->view from seq `first` on, and their payload bytes. */
+/* Counts the visible messages of the channel in estimate->view from seq `first` on, and their payload bytes. The
+ * message `first` must be visible, so no deleted range reaches across it. */
 static enum err measure_messages_from(struct estimate *estimate, uint64_t first, uint64_t *ret_count,
                                       uint64_t *ret_bytes, struct why *why)
 {
@@ -151,8 +152,8 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
     return err;
 }
 
-/* Adds the delete records, each of which describes one delete: all for a full install. For a delta, adds those since
- * the base, and a deleted range for each range that they list. */
+/* Adds the delete log, which has one record for each delete, to both estimates. A full install sends all records. A
+ * delta sends the records after the base, and about one deleted range for each range of seqs in them. */
 static enum err add_records(struct estimate *estimate, struct why *why)
 {
     struct msg_source *source = estimate->source;
@@ -165,7 +166,8 @@ static enum err add_records(struct estimate *estimate, struct why *why)
                                                     estimate->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        add_rows(&result->delta_bytes, &result->delta_rows, 1, RECORD_BYTES + (uint64_t)record->ranges_count * RANGE_BYTES);
+        add_rows(&result->delta_bytes, &result->delta_rows, 1,
+                 RECORD_BYTES + (uint64_t)record->ranges_count * RANGE_BYTES);
         add_rows(&result->delta_bytes, &result->delta_rows, record->ranges_count, DELETED_RANGE_BYTES);
     }
 
@@ -193,6 +195,8 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
     struct msg_source_estimate result = {.full_bytes = VALUES_BYTES, .delta_bytes = VALUES_BYTES};
     result.delta_possible = base >= source->first_base && base <= source->applied.index;
 
+    /* One view serves for all channels: add_channel moves it to each in turn. `value` and `scratch` are its read
+     * buffers. */
     struct estimate estimate = {.source = source, .base = base, .result = &result};
     estimate.view.store = source->store;
     estimate.view.snapshot = source->snapshot;

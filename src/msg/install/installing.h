@@ -169,13 +169,13 @@ struct msg_sink {
     uint64_t counts[STORE_FAMILIES];
     struct buf cursor; /* owned */
 
-    struct sink_tally tally;       /* includes the open batch */
-    struct sink_tally saved_tally; /* as stored */
-    struct store_batch *batch;     /* owned; empty outside msg_sink_rows */
-    bool has_unwritten_deleted_ranges;         /* the open batch changes deleted ranges */
+    struct sink_tally tally;           /* includes the open batch */
+    struct sink_tally saved_tally;     /* as stored */
+    struct store_batch *batch;         /* owned; empty outside msg_sink_rows */
+    bool has_unwritten_deleted_ranges; /* the open batch changes deleted ranges */
     struct sink_channel cached_channel;
     struct store_value value; /* owned */
-    struct buf decode_memory;         /* owned; memory for the ranges of a decoded delete record */
+    struct buf decode_memory; /* owned; memory for the ranges of a decoded delete record */
 };
 
 /* sink_state.c: adds the sink's progress (STORE_SLOT_SINK) to batch. */

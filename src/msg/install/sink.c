@@ -52,7 +52,8 @@ enum err sink_write_batch(struct msg_sink *sink, struct why *why)
     /* A delta keeps an iterator open in its current channel. Close it, because it would not see the new rows. */
     sink_unload_channel(sink);
 
-    /* has_changed_rows is a part of the progress: it tells a later install that this one has touched the rows. */
+    /* has_changed_rows is stored with the progress. If this install is abandoned, the flag tells the next one that the
+     * slot may have rows as new as this install's target. Set it before the progress itself enters the batch. */
     sink->has_changed_rows = sink->has_changed_rows || store_batch_count(sink->batch) > 0;
     sink->has_unwritten_deleted_ranges = false; /* the write below empties the batch */
 
@@ -224,8 +225,8 @@ static enum err add_full_row(struct msg_sink *sink, const struct store_row *row,
 /* Describes in *why what is wrong with the chunk that is being received, and returns ERR_CORRUPT. */
 static enum err bad_chunk_error(const struct msg_sink *sink, const char *what, struct why *why)
 {
-    return why_set(why, ERR_CORRUPT, "chunk %" PRIu64 " of an install of slot %u: %s", sink->next_chunk_number, sink->slot,
-                   what);
+    return why_set(why, ERR_CORRUPT, "chunk %" PRIu64 " of an install of slot %u: %s", sink->next_chunk_number,
+                   sink->slot, what);
 }
 
 /* The position of the last row of a full install. The next row must follow it. */
@@ -262,7 +263,8 @@ static bool cursor_matches_rows(const struct msg_sink *sink, const struct instal
     if (sink->kind == MSG_INSTALL_DELTA) /* its rows have no order to check */
         return true;
 
-    /* The cursor must be in a later step than the last row, or have that row's key. STEP_VALUES uses no key. */
+    /* If the source has finished the step of the last row, the cursor is in a later step. Otherwise it must have that
+     * row's key. In STEP_VALUES the cursor has no key to compare, because it keeps its place in `number`. */
     if (cursor->step > last.step)
         return true;
     if (cursor->step < last.step)
@@ -322,7 +324,7 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
     assert(store_batch_count(sink->batch) == 0);
     assert(hash128_is_equal(sink->tally.digest, sink->saved_tally.digest));
 
-    struct install_cursor previous_cursor = {.step = 0}, cursor;
+    struct install_cursor previous_cursor = {.step = 0}, cursor; /* step 0 is before all rows */
     enum err err = cursor_decode(rows->cursor, &cursor, why);
     if (err != OK)
         return bad_chunk_error(sink, "a damaged cursor", why);
@@ -384,7 +386,8 @@ static enum err check_slot_counts(struct msg_sink *sink, struct why *why)
 {
     const struct slot_state *state = &sink->tally.state;
     struct bytes stored;
-    enum err err = store_get_slot_value(sink->store, NULL, sink->slot, STORE_SLOT_STATE, &sink->value, &stored);
+    enum err err =
+        store_get_slot_value(sink->store, /* snapshot */ NULL, sink->slot, STORE_SLOT_STATE, &sink->value, &stored);
     if (err == ERR_NOT_FOUND) {
         bool is_empty = state->channels == 0 && state->delete_records == 0;
         return is_empty ? OK : mismatch_error(sink, "state", why);

@@ -45,8 +45,9 @@
 enum { DELETED_RANGES_PER_BATCH = 10000, RECORDS_PER_BATCH = 1000 };
 
 /* ---- values of the slot ------------------------------------------------------------------------ */
-/* Removes the delete records with a log index in `range` that the source no longer has, because it has raised its floor
- * to `floor`. */
+/* Removes the delete records that the source has removed when it raised its floor to `floor`, among those with a log
+ * index in `range`. Some may stay, because the records of clients' deletes can be kept longer than others
+ * (floor_removes). The last removals are left in the open batch. */
 static enum err remove_old_records(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
 {
     enum err err = OK;
@@ -134,9 +135,9 @@ static enum err merge_generations(struct msg_sink *sink, struct bytes value, str
     return OK;
 }
 
-/* Empties the index of users, and sets *ret_has_removed if it had a row; the caller initializes that to false. A delta
- * cannot say which user rows the source has removed. So the receiver removes all, and the delta sends the remaining
- * ones again (source_delta.c). */
+/* Adds the removal of all user rows to the open batch, and subtracts them from the digest. *ret_has_removed must be
+ * false at the call, and becomes true if there was a row. A delta cannot say which user rows the source has removed. So
+ * the receiver removes all, and the delta sends the remaining ones again (source_delta.c). */
 static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
 {
     struct store_iter *iter = store_iter_user_channels(sink->store, NULL, sink->slot, /* from_uid */ BYTES_NONE,
@@ -272,8 +273,11 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
 
 /* ---- deleted ranges ---------------------------------------------------------------------------- */
 /* Subtracts from the digest the messages with the seqs from `from` to `to`, which are about to be removed. These seqs
- * are a gap between deleted ranges, so none is deleted yet. totals_before: the running totals at seq from - 1. Also
- * extends *to_remove (zero: empty) over the messages, so that the caller can remove the rows of all gaps at once. */
+ * are a gap between deleted ranges, so none is deleted yet. The gap is empty if from > to. totals_before: the running
+ * totals at seq from - 1.
+ *
+ * Also extends *to_remove, whose start is 0 while it is empty, over these messages. The caller passes the gaps in
+ * ascending order, and then removes the rows of all of them at once. */
 static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to,
                              struct totals totals_before, struct range *to_remove, struct why *why)
 {
@@ -331,6 +335,9 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
      * subtract_gap takes them out of the digest and adds them to to_remove. Their rows are removed at the end. */
     while (err == OK && count < DELETED_RANGES_PER_BATCH && store_iter_next(iter)) {
         const struct row_deleted *existing = store_iter_deleted_row(iter);
+
+        /* Deleted ranges only grow, and the source is ahead of the receiver. So an existing range that overlaps
+         * `received` must lie wholly inside it. */
         if (existing->start < received->start || existing->end > received->end) {
             err = why_set(why, ERR_CORRUPT,
                           "slot %u: the deleted range %" PRIu64 "-%" PRIu64 " is not inside %" PRIu64 "-%" PRIu64,
@@ -390,7 +397,7 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
         assert_in_tests(cleared.end >= received->start);
         assert_in_tests(cleared.end <= received->end);
 
-        sink->has_unwritten_deleted_ranges = true;
+        sink->has_unwritten_deleted_ranges = true; /* load_channel must write the batch before it reads them */
         sink_digest_add(sink, row_deleted_hash(sink->slot, row->channel, &cleared));
         if (cleared.end == received->end) {
             store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
@@ -539,7 +546,8 @@ struct hash128 users_family_row_hash(const struct store_row *row)
     return row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
 }
 
-/* Stores the row of a delete job (a delete across many channels), unless the receiver's row is as new. */
+/* Stores the row of a delete job (a delete across many channels), unless the receiver's row is as new. If the row shows
+ * that a job for certain users has finished, also removes all user rows, and may write the open batch. */
 static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     const struct row_delete_job *received = &row->delete_job;
@@ -702,7 +710,8 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
 
     store_value_init(&value);
 
-    /* A row that the receiver lacks is normal. If another error is the last result for a row, the prefetch ends. */
+    /* ERR_NOT_FOUND only means that the receiver lacks a row, which is normal. After any other error, give up. Rows
+     * vary in size, so the only way to reach row `first` is to step over those before it. */
     for (uint64_t i = 0; (err == OK || err == ERR_NOT_FOUND) && i < end && chunk_row_next(&reader, &raw); i++) {
         struct store_row row;
         if (i < first)

@@ -159,9 +159,11 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
                        sink->slot, options->base, options->target.index, applied.index);
     }
 
-    /* An earlier install may be unfinished. load_progress then returns OK, and fills `sink` with its progress. The new
-     * delta starts from that tally, with two exceptions. A full install has removed the rows on which a delta builds.
-     * And a delta with a later target may have written rows that are too new, and cannot be taken back. */
+    /* If an earlier install is unfinished, load_progress returns OK, and `sink` now describes that earlier install,
+     * while `options` describes the new one. The new delta continues from the loaded tally. That is impossible if the
+     * earlier install was:
+     * - a full install, which has removed the rows on which a delta builds;
+     * - a delta with a later target that has written rows. They may be too new, and cannot be taken back. */
     err = load_progress(sink, why);
     if (err == OK && sink->kind == MSG_INSTALL_FULL)
         return why_set(why, ERR_CONFLICT, "slot %u has an unfinished full install", sink->slot);
@@ -214,7 +216,7 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
     }
 
     /* This install starts at its first chunk, even if begin_delta has loaded the progress of an unfinished one. Only
-     * the tally is taken over, because it describes the rows that are in the store. */
+     * the tally and has_changed_rows are taken over, because they describe the rows that are in the store. */
     sink->kind = options->kind;
     sink->base = options->base;
     sink->target = options->target;

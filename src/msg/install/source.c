@@ -47,14 +47,18 @@ static bool note_last_job_change(void *changed_index, const struct job_entry *en
     return true;
 }
 
-/* Sets first_base, the lowest base from which a delta is possible, and job_changed_index. */
+/* Sets the two log indexes with which the base of a delta is later compared. With a base below source->first_base, no
+ * delta is possible. With a base below source->job_changed_index, the delta must send all user rows. */
 static enum err load_delta_limits(struct msg_source *source, struct why *why)
 {
-    /* A delta needs the delete records since the base. And it cannot report that a channel was removed together with
-     * its name (FORGET), because no row names that channel any more. */
+    /* A delta needs all delete records after its base, so the base must not be below the floor. Nor may it be below the
+     * last FORGET command, which removes a channel and every mention of its name. No row is left that could tell the
+     * receiver which channel to remove. */
     source->first_base = MAX(source->state.floor.index, source->state.last_forget_index);
-    /* When a delete job ends, it may remove rows from the index of users. A delta from an earlier base must then send
-     * that whole index. So find the log index at which an ended job has last changed. */
+
+    /* When a delete job (a delete across many channels) ends, it may remove user rows, which say who has written in
+     * which channel. A delta cannot name the removed rows, so it has to send all that remain. Find the last change of
+     * any ended job. job_changed_index stays 0 if there is none after first_base. */
     const struct job_range ended = jobs_changed_after(source->first_base);
     enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_last_job_change,
                                     &source->job_changed_index);
@@ -226,10 +230,13 @@ static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel
     return err == OK ? OK : source_fault(source, err, "channels", why);
 }
 
-/* Lets a full install continue after its iterator over the messages has met a damaged part of a table, right after the
- * cursor. The rows of deleted messages stay in the tables for a while, and damage in them loses nothing. So if the next
- * seq needs no sending, this moves the cursor forward, and the caller can try again from there. Otherwise it fails.
- * Sets *ret_has_more to false if the slot has no further channel. */
+/* Called when the iterator over the messages has met a damaged part of a table, right after the cursor. The rows of
+ * deleted messages stay in the tables for a while, and damage in them loses nothing. So this looks at the seq after the
+ * cursor:
+ * - If it is deleted, moves the cursor past its deleted range.
+ * - If the channel ends before it, moves the cursor to the next channel. *ret_has_more is false if there is none.
+ * - Otherwise a message that must be sent is damaged, and the function fails.
+ * After OK with *ret_has_more, the caller reads on from the new cursor. */
 static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_more, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -270,7 +277,8 @@ enum err source_add_messages(struct chunk_writer *writer, struct why *why)
     bool has_more_rows = true;
     enum err err = add_stored_rows(writer, STORE_MESSAGES);
 
-    /* Damage where only deleted messages were does not stop the install. */
+    /* Damage where only deleted messages were does not stop the install. skip_harmless_damage either moves the cursor
+     * forward, finds that no rows are left, or fails, so the loop ends. */
     while (err == ERR_CORRUPT && has_more_rows) {
         err = skip_harmless_damage(writer, &has_more_rows, why);
         if (err != OK)
