@@ -107,8 +107,8 @@ void net_peer_reset(struct net_peer *peer);
  * the protocol version that the link will use. */
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello,
                               uint16_t version);
-/* Called when a link that the peer made to this node has closed. Removes it from peer->incoming and logs the loss. If it was
- * the MAIN link, the peer is now down. */
+/* Called when a link that the peer made to this node has closed. Removes it from peer->incoming and logs the loss. If
+ * it was the MAIN link, the peer is now down. */
 void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause,
                               const struct why *why);
 /* Passes a frame from an accepted, open link to on_packet or on_frame (struct net_events). After an error the link

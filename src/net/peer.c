@@ -151,8 +151,8 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     struct net_outlet *outlet = arg;
     outlet->lookup = NULL;
 
-    /* After a failed lookup, the addresses of the last successful one (peer->last_resolved) are used. If there are none, the
-     * last resort is the IP address from which the peer has connected to this node, if it has. */
+    /* After a failed lookup, the addresses of the last successful one (peer->last_resolved) are used. If there are
+     * none, the last resort is the IP address from which the peer has connected to this node, if it has. */
     if (found == NULL && outlet->peer->last_resolved.count == 0) {
         outlet->addresses.count = 0; /* outlet_start has already set address_index to 0 */
         if (outlet_add_source_address(outlet))
@@ -375,8 +375,8 @@ static const struct net_link_owner outlet_callbacks = {
     .on_closed = on_outlet_closed,
 };
 
-/* Starts to connect to the peer, trying outlet->addresses from the index address_index on. Returns as soon as one attempt
- * is under way; if that fails later, on_outlet_closed continues. If all fail at once, backs off. */
+/* Starts to connect to the peer, trying outlet->addresses from the index address_index on. Returns as soon as one
+ * attempt is under way; if that fails later, on_outlet_closed continues. If all fail at once, backs off. */
 static void outlet_try_addresses(struct net_outlet *outlet)
 {
     struct net *net = outlet->peer->net;

@@ -56,8 +56,8 @@ static enum err explain_bad_file(struct why *why, const char *path, const char *
 
 /* ---- the names in a certificate ----------------------------------------------------------------- */
 
-/* Returns whether the certificate has the URI "lethe://CLUSTER_ID/NAME". If name is NULL, any name matches. ret_seen_name
- * receives a node name that the certificate has for this cluster, or "". */
+/* Returns whether the certificate has the URI "lethe://CLUSTER_ID/NAME". If name is NULL, any name matches.
+ * ret_seen_name receives a node name that the certificate has for this cluster, or "". */
 static bool has_node_uri(X509 *certificate, const char *cluster_id, const char *name, char ret_seen_name[NAME_SIZE])
 {
     char prefix[URI_MAX_BYTES];
@@ -380,7 +380,8 @@ enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *
     if (has_node_uri(SSL_get0_peer_certificate(session), tls->cluster_id, name, seen_name))
         return OK;
 
-    /* has_node_uri has left in `seen_name` the name of another node of this cluster, or "" if the certificate names none. */
+    /* has_node_uri has left in `seen_name` the name of another node of this cluster, or "" if the certificate names
+     * none. */
     if (seen_name[0] != '\0')
         return why_set(why, ERR_WRONG_IDENTITY,
                        "node %s has the certificate of node %s: each node needs its own name in it", name, seen_name);
