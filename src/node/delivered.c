@@ -149,7 +149,7 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
         /* A CHECK command asks the replica to verify its rows as of this entry, so the disk thread has taken a snapshot
          * of them. check_snapshot takes ownership of the snapshot. */
         if (entry->snapshot != NULL) {
-            check_snapshot(group, entry->index, entry->term, entry->snapshot);
+            check_adopt_snapshot(group, entry->index, entry->term, entry->snapshot);
             entry->snapshot = NULL;
         }
     }
@@ -170,7 +170,7 @@ static void return_tasks_to_owners(struct list *tasks)
 static void process_install_part(struct node *node, struct node_disk_job *job)
 {
     for (uint32_t i = 0; i < job->installed_count; i++)
-        receiver_wrote_last(node_group(node, job->installed[i].slot));
+        receiver_on_final_batch_written(node_group(node, job->installed[i].slot));
     return_tasks_to_owners(&job->install_tasks);
 }
 
@@ -203,7 +203,7 @@ static void process_apply_part(struct node *node, struct node_disk_job *job)
         else if (run->unapplied_count > 0)
             park_unapplied(group, &job->apply);
         else if (run->wants_digest)
-            digest_applied(group, &run->applied);
+            digest_on_applied(group, &run->applied);
     }
 
     disk_apply_clear(node, &job->apply);

@@ -153,7 +153,7 @@ void node_peer_down(struct node *node, node_id id, bool is_gone)
      * sends installs. */
     peers_lost(node, id);
     forward_lost(node, id);
-    sender_lost(node, id);
+    sender_on_link_broken(node, id);
 
     /* Tell each Raft core. If the peer led the slot and its process has ended, the core also forgets the leader, so
      * that an election can begin before the timeout. */

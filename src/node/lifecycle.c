@@ -206,7 +206,7 @@ static struct node *alloc_node(const struct node_options *options, const struct 
 
     /* The catch-up module copies a slot's rows to a peer that is too far behind. It calls the given function when a
      * copy begins, so that the comparison of replicas (checks/) ignores that peer's rows. */
-    node->catchup = catchup_new(node->groups_count, digest_note_install);
+    node->catchup = catchup_new(node->groups_count, digest_on_install_offered);
     node->checks = checks_new(node->groups_count);
     node->upkeep = upkeep_new(node->groups_count);
     node->purge = purge_new(node->groups_count);

@@ -99,10 +99,10 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
 static void finish_incoming_install(struct group *group, const struct raft_update *update)
 {
     assert(!group_log_is_compacting(group));
-    receiver_installed(group, update);
+    receiver_queue_final_batch(group, update);
     limit_index_awaited_at_start(group, group->last.index);
     group_log_reset(group);
-    checks_forget(group);
+    checks_on_rows_replaced(group);
 }
 
 /* Called when the core has accepted a leader's offer of an install. Prepares to receive the rows. */
@@ -321,7 +321,7 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
     /* Replicas compare hashes (digests) of their rows at certain log indexes. The disk thread applies a range of
      * entries as one *run*, and records the digest only at its end. So if a digest is needed at index 15, the range
      * [10, 20] becomes the runs [10, 15] and [16, 20]. */
-    raft_index digest_index = digest_pause(group, from, to);
+    raft_index digest_index = digest_choose_batch_end(group, from, to);
     if (digest_index < to) {
         add_entries_to_apply(group, from, digest_index);
         from = digest_index + 1;
@@ -389,8 +389,8 @@ static void follow_new_config(struct group *group)
 static void update_outgoing_installs(struct group *group, const struct raft_update *update)
 {
     for (uint32_t i = 0; i < update->installs_count; i++)
-        sender_need(group, &update->installs[i]);
-    sender_check(group);
+        sender_start_or_queue(group, &update->installs[i]);
+    sender_end_obsolete_sessions(group);
 }
 
 /* ---- sending the commit index when no entry follows ------------------------------------------ */

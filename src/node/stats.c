@@ -138,7 +138,7 @@ static void list_replicas(const struct group *group, const struct raft_status *s
         view->replicas[0].lag = status->last.index - status->durable;
 
     /* The leader compares the digests of the replicas from time to time. `checked` is the last result. */
-    view->replicas[0].checked = (uint8_t)digest_checked(group, status->self, &view->replicas[0].checked_index);
+    view->replicas[0].checked = (uint8_t)digest_last_result(group, status->self, &view->replicas[0].checked_index);
 
     for (uint32_t i = 0; i < status->peers_count && view->replicas_count < ARRAY_LEN(view->replicas); i++) {
         const struct raft_progress_status *peer = &status->peers[i];
@@ -157,7 +157,7 @@ static void list_replicas(const struct group *group, const struct raft_status *s
                                          .match_index = peer->match,
                                          .applied_index = peer->applied,
                                          .lag = peer->unheard ? 0 : status->last.index - reached_index};
-        replica->checked = (uint8_t)digest_checked(group, peer->peer, &replica->checked_index);
+        replica->checked = (uint8_t)digest_last_result(group, peer->peer, &replica->checked_index);
         sender_get_progress(group, replica);
     }
 }

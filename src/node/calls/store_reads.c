@@ -102,13 +102,13 @@ bool query_is_of_slot(const struct node *node, const struct msg_query *query, ui
 struct msg_period query_recent_proofs(const struct node *node)
 {
     uint64_t keep_ms = MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
-    uint64_t old_ms = node_ago_ms(node, keep_ms);
-    if (old_ms == 0) /* this node does not trust its time, so any proof may be recent */
+    uint64_t cutoff_ms = node_ago_ms(node, keep_ms);
+    if (cutoff_ms == 0) /* this node does not trust its time, so any proof may be recent */
         return (struct msg_period){0, UINT64_MAX};
 
     /* The period ends in the future, because the clock of an earlier leader may have been a little ahead. A proof from
      * the far future keeps nothing. */
-    return (struct msg_period){old_ms + 1, node_time_ms(node) + keep_ms};
+    return (struct msg_period){cutoff_ms + 1, node_time_ms(node) + keep_ms};
 }
 
 uint64_t node_history(const struct node *node)

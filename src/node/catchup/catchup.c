@@ -41,7 +41,7 @@ void catchup_receive(struct node *node, node_id from, const struct chunk *chunk,
 {
     /* A FETCH is the receiver's request for chunks. All other kinds come from the sender. */
     if (chunk->kind == CHUNK_FETCH)
-        sender_fetch(node, from, chunk);
+        sender_handle_fetch(node, from, chunk);
     else
-        receiver_chunk(node, from, chunk, body);
+        receiver_handle_chunk(node, from, chunk, body);
 }

@@ -29,12 +29,12 @@ void catchup_receive(struct node *node, node_id from, const struct chunk *chunk,
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 /* Starts or queues a session for a peer that, according to the Raft core, needs an install. */
-void sender_need(struct group *group, const struct raft_need *need);
+void sender_start_or_queue(struct group *group, const struct raft_need *need);
 /* Ends the sessions that the Raft core no longer tracks, or all sessions if this replica may no longer lead. Call it
  * whenever the core's output has been processed, and after the replica's rows were found to be wrong. */
-void sender_check(struct group *group);
+void sender_end_obsolete_sessions(struct group *group);
 /* Called when the connection to peer has broken. Its sessions then send their chunks again at its next request. */
-void sender_lost(struct node *node, node_id peer);
+void sender_on_link_broken(struct node *node, node_id peer);
 /* Forces a full install on a member of the slot, even if it is up to date. Errors: as raft_order_install */
 enum err sender_order_install(struct group *group, node_id peer, enum node_catchup_reason reason);
 /* Handles NODE_CALL_FULL_SYNC: has the leader send a full copy of the slot to the node call->full_sync.node. */
@@ -54,9 +54,9 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
 /* Completes an install. Call it when all rows are verified, and the Raft core has made its log continue after the
  * install's target. Adds the core's new state (`update`) to the final batch, and queues that batch for the disk
  * thread. */
-void receiver_installed(struct group *group, const struct raft_update *update);
+void receiver_queue_final_batch(struct group *group, const struct raft_update *update);
 /* Called when the install's final batch is written, but not yet synced. Puts the replica back into service. */
-void receiver_wrote_last(struct group *group);
+void receiver_on_final_batch_written(struct group *group);
 /* Called when the final batch of the install at `target` is synced. Counts and logs the success. */
 void receiver_on_durable(struct group *group, struct raft_pos target);
 /* Called when the removal of receiver_remove is written, or has failed. */
@@ -67,7 +67,7 @@ typedef void receiver_removed(struct group *group, enum err err, const char *tex
 void receiver_remove(struct group *group, const struct marker *marker, receiver_removed *on_removed);
 /* Drops the committed entries that are queued to be applied, and ends the calls that wait for them. Call it when the
  * replica can apply no more entries. */
-void receiver_halt(struct group *group);
+void receiver_drop_applies_and_calls(struct group *group);
 bool receiver_is_idle(const struct group *group); /* whether no disk work of an install is pending */
 /* Returns how many bytes and rows of the current or last install are written. */
 void receiver_get_progress(const struct group *group, uint64_t *ret_bytes, uint64_t *ret_rows);

@@ -58,9 +58,9 @@ enum sink_kind { SINK_BEGIN, SINK_RESUME, SINK_ROWS, SINK_FINISH, SINK_REMOVE };
 
 /* A chunk of a delta is merged with rows that are already stored. This job, on a read thread, loads some of those
  * rows into the cache: they are split into `shares` parts, and it reads part number `share`. */
-struct chunk_reads {
+struct prefetch {
     struct node_background_job job;
-    struct list link;   /* in op->reads */
+    struct list link;   /* in op->prefetches */
     struct sink_op *op; /* NULL: the op has been freed */
     struct blob *body;  /* owned */
     uint32_t share, shares;
@@ -73,11 +73,11 @@ struct sink_op {
     struct group *group;
     enum sink_kind kind;
     uint64_t session;
-    struct msg_sink **sink;       /* catchup->sink of the slot */
+    struct msg_sink **sink_ptr;   /* catchup->sink of the slot */
     struct raft_install install;  /* BEGIN */
     struct buf marker;            /* BEGIN, REMOVE: the encoded install marker; owned */
     struct blob *body;            /* ROWS: the encoded chunk; owned */
-    struct list reads;            /* ROWS: struct chunk_reads. The task waits until they have ended */
+    struct list prefetches;       /* ROWS: struct prefetch. The task waits until they have ended */
     struct chunk_end end;         /* FINISH */
     receiver_removed *on_removed; /* REMOVE */
     /* results */
@@ -94,9 +94,9 @@ static void sink_op_free(struct sink_op *op)
 {
     /* Background jobs may still be loading rows into the cache for this op (prefetch_for_delta). Detach them, so that
      * they do not touch the freed op when they end. */
-    LIST_EACH (item, &op->reads) {
+    LIST_EACH (item, &op->prefetches) {
         list_remove(item);
-        CONTAINER_OF(item, struct chunk_reads, link)->op = NULL;
+        CONTAINER_OF(item, struct prefetch, link)->op = NULL;
     }
 
     buf_done(&op->marker);
@@ -110,8 +110,8 @@ static void sink_op_free(struct sink_op *op)
 static enum err sink_begin(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
     FAILPOINT("receiver.begin");
-    msg_sink_free(*op->sink);
-    *op->sink = NULL;
+    msg_sink_free(*op->sink_ptr);
+    *op->sink_ptr = NULL;
 
     bool is_delta = op->install.kind == RAFT_DELTA;
     struct msg_sink_options options = {.slot = op->group->slot,
@@ -119,14 +119,14 @@ static enum err sink_begin(struct node *node, struct sink_op *op, struct store_b
                                        .base = is_delta ? op->install.base : 0,
                                        .target = op->install.target,
                                        .marker = buf_bytes(&op->marker)};
-    return msg_sink_begin(node->msg, &options, batch, op->sink, &op->why);
+    return msg_sink_begin(node->msg, &options, batch, op->sink_ptr, &op->why);
 }
 
 /* Frees the slot's sink, and adds to batch the removal of all the slot's rows, and the marker that records this. */
 static enum err sink_remove(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
-    msg_sink_free(*op->sink);
-    *op->sink = NULL;
+    msg_sink_free(*op->sink_ptr);
+    *op->sink_ptr = NULL;
     return msg_drop(node->msg, op->group->slot, buf_bytes(&op->marker), batch, &op->why);
 }
 
@@ -134,14 +134,14 @@ static enum err sink_remove(struct node *node, struct sink_op *op, struct store_
  * batch, and the sink is freed. */
 static enum err sink_finish(struct node *node, struct sink_op *op)
 {
-    assert(*op->sink != NULL && op->batch == NULL);
+    assert(*op->sink_ptr != NULL && op->batch == NULL);
     FAILPOINT("receiver.finish");
 
     op->batch = store_batch_new(node->store);
-    enum err err = msg_sink_finish(*op->sink, &op->end, op->batch, &op->why);
+    enum err err = msg_sink_finish(*op->sink_ptr, &op->end, op->batch, &op->why);
     if (err == OK) {
-        msg_sink_free(*op->sink);
-        *op->sink = NULL;
+        msg_sink_free(*op->sink_ptr);
+        *op->sink_ptr = NULL;
         return OK;
     }
 
@@ -153,7 +153,7 @@ static enum err sink_finish(struct node *node, struct sink_op *op)
 /* Writes the rows of the chunk in op->body to the store, unless the disk is too full. */
 static enum err sink_write_rows(struct sink_op *op)
 {
-    assert(*op->sink != NULL && op->body != NULL);
+    assert(*op->sink_ptr != NULL && op->body != NULL);
     struct chunk chunk;
     FAILPOINT("receiver.rows");
     if (!store_has_space(op->group->node->store, op->body->len))
@@ -161,14 +161,14 @@ static enum err sink_write_rows(struct sink_op *op)
 
     enum err err = chunk_decode(blob_bytes(op->body), &chunk, &op->why);
     if (err == OK)
-        err = msg_sink_rows(*op->sink, &chunk.rows, &op->why);
+        err = msg_sink_rows(*op->sink_ptr, &chunk.rows, &op->why);
     FAILPOINT("receiver.wrote");
     return err;
 }
 
 /* Carries out the op on the disk thread. SINK_BEGIN and SINK_REMOVE add their changes to `batch`; for the other kinds
- * it is NULL. op->sink points to the slot's sink, which is NULL until an install has begun or resumed, and again after
- * it has finished. Without a sink there is nothing to write or finish. */
+ * it is NULL. op->sink_ptr points to the slot's sink, which is NULL until an install has begun or resumed, and again
+ * after it has finished. Without a sink there is nothing to write or finish. */
 static enum err run_by_kind(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
     switch (op->kind) {
@@ -176,13 +176,13 @@ static enum err run_by_kind(struct node *node, struct sink_op *op, struct store_
         return sink_begin(node, op, batch);
     case SINK_RESUME:
         FAILPOINT("receiver.resume");
-        msg_sink_free(*op->sink);
-        *op->sink = NULL;
-        return msg_sink_resume(node->msg, op->group->slot, op->sink, &op->why);
+        msg_sink_free(*op->sink_ptr);
+        *op->sink_ptr = NULL;
+        return msg_sink_resume(node->msg, op->group->slot, op->sink_ptr, &op->why);
     case SINK_ROWS:
-        return *op->sink == NULL ? ERR_IGNORED : sink_write_rows(op);
+        return *op->sink_ptr == NULL ? ERR_IGNORED : sink_write_rows(op);
     case SINK_FINISH:
-        return *op->sink == NULL ? ERR_IGNORED : sink_finish(node, op);
+        return *op->sink_ptr == NULL ? ERR_IGNORED : sink_finish(node, op);
     case SINK_REMOVE:
         return sink_remove(node, op, batch);
     }
@@ -200,8 +200,8 @@ static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, s
 
     /* Report the progress to the event loop. The cursor points into the sink, which the loop must not use, so copy
      * it. */
-    if (*op->sink != NULL && op->err == OK) {
-        msg_sink_info(*op->sink, &op->info);
+    if (*op->sink_ptr != NULL && op->err == OK) {
+        msg_sink_info(*op->sink_ptr, &op->info);
         buf_clear(&op->cursor);
         buf_append_bytes(&op->cursor, op->info.cursor);
     }
@@ -230,8 +230,8 @@ static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
         .group = group,
         .kind = kind,
         .session = catchup_of(group)->receiver.install.session,
-        .sink = &catchup_of(group)->sink};
-    list_init(&op->reads);
+        .sink_ptr = &catchup_of(group)->sink};
+    list_init(&op->prefetches);
 
     /* A disk job has several parts. SINK_BEGIN and SINK_REMOVE add their changes to the batch that all slots share, so
      * they run in the part that writes it (NODE_DISK_WRITE). The other kinds do not need that batch. */
@@ -241,26 +241,26 @@ static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
     return op;
 }
 
-/* Returns how many chunks the slot may have in flight. Only one slot at a time, catchup->favoured, gets several: the
- * first one that asks. The other slots still get one, because with none their senders would time out. */
+/* Returns how many chunks the slot may have in flight. Only one slot at a time, catchup->extra_credits_holder, gets
+ * several: the first one that asks. The other slots still get one, because with none their senders would time out. */
 static uint32_t choose_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
-    if (catchup->favoured == NULL)
-        catchup->favoured = group;
-    return catchup->favoured == group ? NODE_CATCHUP_CREDITS : 1;
+    if (catchup->extra_credits_holder == NULL)
+        catchup->extra_credits_holder = group;
+    return catchup->extra_credits_holder == group ? NODE_CATCHUP_CREDITS : 1;
 }
 
 /* Called when the slot stops fetching. Lets another slot become the one that gets several credits (choose_credits). */
 static void release_extra_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
-    if (catchup->favoured == group)
-        catchup->favoured = NULL;
+    if (catchup->extra_credits_holder == group)
+        catchup->extra_credits_holder = NULL;
 }
 
 /* Asks the sender for more chunks, beginning with the first one that is not written yet. */
-static void receiver_fetch(struct group *group)
+static void send_fetch(struct group *group)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     struct node *node = group->node;
@@ -272,8 +272,8 @@ static void receiver_fetch(struct group *group)
                                     .cursor = buf_bytes(&receiver->cursor),
                                     .credits = choose_credits(group)}};
 
-    receiver->fetched_ms = node->now_ms;
-    sender_send(node, receiver->from, &chunk);
+    receiver->last_fetch_ms = node->now_ms;
+    catchup_send_chunk(node, receiver->sender, &chunk);
 }
 
 /* Counts and logs a chunk that is dropped. The sender is not told. */
@@ -292,9 +292,9 @@ static void receiver_fail(struct group *group, const char *what, const char *det
     assert(group->state == REPLICA_INSTALLING);
     struct receiver *receiver = &catchup_of(group)->receiver;
     log_error("node", what, "slot=%u peer=%" PRIu64 " mode=%s session=%" PRIx64 " detail=%s", group->slot,
-              receiver->from, mode_name(&receiver->install), receiver->install.session, LOG_QUOTED(detail));
+              receiver->sender, mode_name(&receiver->install), receiver->install.session, LOG_QUOTED(detail));
 
-    receiver->is_stopped = true;
+    receiver->has_stopped_fetching = true;
     release_extra_credits(group);
     raft_install_received(group->raft, receiver->install.session, /* ok */ false);
     group_mark_dirty(group);
@@ -315,7 +315,7 @@ static void end_calls(struct group *group)
     }
 }
 
-void receiver_halt(struct group *group)
+void receiver_drop_applies_and_calls(struct group *group)
 {
     disk_drop_applies(group);
     end_calls(group);
@@ -361,11 +361,11 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
 
     stop_using_rows(group, REPLICA_INSTALLING);
     *receiver = (struct receiver){.has_marker = is_resumed,
-                                  .from = from,
+                                  .sender = from,
                                   .term = term,
                                   .install = *install,
                                   .started_ms = node->now_ms,
-                                  .progress_ms = node->now_ms};
+                                  .last_progress_ms = node->now_ms};
 
     if (is_resumed) {
         (void)queue_sink_op(group, SINK_RESUME);
@@ -419,46 +419,44 @@ static void receiver_try_finish(struct group *group)
 
 /* Loads one share of the stored rows that a delta chunk needs into the cache (prefetch_for_delta). Thread:
  * background */
-static void chunk_reads_run(struct node_background_job *job)
+static void prefetch_run(struct node_background_job *job)
 {
-    const struct chunk_reads *reads = CONTAINER_OF(job, struct chunk_reads, job);
+    const struct prefetch *prefetch = CONTAINER_OF(job, struct prefetch, job);
     struct chunk chunk;
-    if (chunk_decode(blob_bytes(reads->body), &chunk, /* why */ NULL) == OK)
-        msg_sink_read_ahead(job->node->msg, &chunk.rows, reads->share, reads->shares);
+    if (chunk_decode(blob_bytes(prefetch->body), &chunk, /* why */ NULL) == OK)
+        msg_sink_read_ahead(job->node->msg, &chunk.rows, prefetch->share, prefetch->shares);
 }
 
 /* Called on the event loop when one job of prefetch_for_delta has ended, or is dropped. Frees the job. */
-static void chunk_reads_done(struct node_background_job *job)
+static void prefetch_done(struct node_background_job *job)
 {
-    struct chunk_reads *reads = CONTAINER_OF(job, struct chunk_reads, job);
+    struct prefetch *prefetch = CONTAINER_OF(job, struct prefetch, job);
 
     /* The op is held back from the disk thread until the last of its jobs has ended. */
-    list_remove(&reads->link);
-    if (reads->op != NULL)
-        reads->op->task.is_held = !list_is_empty(&reads->op->reads);
-    blob_unref(reads->body);
-    free(reads);
+    list_remove(&prefetch->link);
+    if (prefetch->op != NULL)
+        prefetch->op->task.is_held = !list_is_empty(&prefetch->op->prefetches);
+    blob_unref(prefetch->body);
+    free(prefetch);
 }
 
 /* To write a chunk of a delta, the disk thread must read the old version of nearly every row, and it must not wait for
  * those reads. So background jobs first load the old rows into the cache, each job one share of the chunk. The op is
- * held back from the disk thread until the last job has ended (chunk_reads_done). */
+ * held back from the disk thread until the last job has ended (prefetch_done). */
 static void prefetch_for_delta(struct sink_op *op, uint32_t rows_count)
 {
     uint32_t shares = MIN(rows_count, (uint32_t)NODE_CHUNK_SHARES);
     for (uint32_t i = 0; i < shares; i++) {
-        struct chunk_reads *reads = alloc(sizeof(*reads));
-        *reads = (struct chunk_reads){.job = {.lane = NODE_BACKGROUND_READ,
-                                              .run = chunk_reads_run,
-                                              .done = chunk_reads_done,
-                                              .forget = chunk_reads_done},
-                                      .op = op,
-                                      .body = blob_ref(op->body),
-                                      .share = i,
-                                      .shares = shares};
-        list_append(&op->reads, &reads->link);
+        struct prefetch *prefetch = alloc(sizeof(*prefetch));
+        *prefetch = (struct prefetch){
+            .job = {.lane = NODE_BACKGROUND_READ, .run = prefetch_run, .done = prefetch_done, .forget = prefetch_done},
+            .op = op,
+            .body = blob_ref(op->body),
+            .share = i,
+            .shares = shares};
+        list_append(&op->prefetches, &prefetch->link);
         op->task.is_held = true;
-        background_submit(op->group->node, &reads->job);
+        background_submit(op->group->node, &prefetch->job);
     }
 }
 
@@ -482,7 +480,7 @@ static void receive_rows_chunk(struct group *group, const struct chunk *chunk, n
         prefetch_for_delta(op, chunk->rows.count);
 
     receiver->next_to_receive++;
-    receiver->progress_ms = group->node->now_ms;
+    receiver->last_progress_ms = group->node->now_ms;
     STAT_ADD(group->node, catchup_received_bytes_total, encoded_chunk.len);
 }
 
@@ -509,7 +507,7 @@ static void receive_end_chunk(struct group *group, const struct chunk *chunk, no
 static bool is_receiving(const struct group *group)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
-    return group->state == REPLICA_INSTALLING && receiver->is_ready && !receiver->is_stopped;
+    return group->state == REPLICA_INSTALLING && receiver->is_marker_durable && !receiver->has_stopped_fetching;
 }
 
 /* Whether the chunk belongs to the install that the Raft core has accepted. */
@@ -519,10 +517,10 @@ static bool is_expected(struct group *group, const struct chunk *chunk, node_id 
     if (!is_receiving(group))
         return false;
     return chunk->session == receiver->install.session && chunk->term == receiver->term &&
-           chunk->term == raft_current_term(group->raft) && from == receiver->from;
+           chunk->term == raft_current_term(group->raft) && from == receiver->sender;
 }
 
-void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes encoded_chunk)
+void receiver_handle_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes encoded_chunk)
 {
     struct group *group = node_group(node, chunk->slot);
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -543,7 +541,7 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
         log_warn("node", "the sender ended the catch-up: waiting for another one",
                  "slot=%u peer=%" PRIu64 " session=%" PRIx64 " error=%s", group->slot, from, chunk->session,
                  err_slug(chunk->stop));
-        receiver->is_stopped = true;
+        receiver->has_stopped_fetching = true;
         release_extra_credits(group);
     }
 }
@@ -561,19 +559,19 @@ static void handle_begin_result(struct group *group, struct sink_op *op)
 
     /* The op reports which chunk the sink needs next: the first one for a new install, or the one at the stored cursor
      * for a resumed install. The receiver takes ownership of op->cursor. */
-    receiver->is_ready = receiver->has_marker = true;
+    receiver->is_marker_durable = receiver->has_marker = true;
     receiver->next_to_write = receiver->next_to_receive = op->info.next_number;
     receiver->cursor = op->cursor;
     op->cursor = (struct buf)BUF_INIT;
-    receiver->progress_ms = group->node->now_ms;
+    receiver->last_progress_ms = group->node->now_ms;
 
     /* `from` is 0 if the core lost its leader right after it accepted the offer. There is then no sender to fetch from,
      * so wait for the next leader's offer. */
-    if (receiver->from == 0) {
-        receiver->is_stopped = true;
+    if (receiver->sender == 0) {
+        receiver->has_stopped_fetching = true;
         return;
     }
-    receiver_fetch(group);
+    send_fetch(group);
 }
 
 /* Handles the result of SINK_ROWS: records the progress, and then finishes or fetches more chunks. A chunk that
@@ -596,14 +594,14 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
             receiver->next_to_receive = receiver->next_to_write;
 
         if (op->err == ERR_CORRUPT) {
-            receiver->damaged_count++;
-            if (receiver->damaged_count > DAMAGED_MAX)
+            receiver->consecutive_damaged_chunks++;
+            if (receiver->consecutive_damaged_chunks > DAMAGED_MAX)
                 receiver_fail(group, "the rows of a catch-up are damaged", op->why.text);
         }
         return;
     }
 
-    receiver->damaged_count = 0;
+    receiver->consecutive_damaged_chunks = 0;
     receiver->next_to_write = op->info.next_number;
     receiver->rows = op->info.rows;
     receiver->bytes = op->info.bytes;
@@ -612,17 +610,17 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
     struct buf cursor = receiver->cursor;
     receiver->cursor = op->cursor;
     op->cursor = cursor;
-    receiver->progress_ms = group->node->now_ms;
+    receiver->last_progress_ms = group->node->now_ms;
     group_mark_stats_stale(group);
 
     if (receiver->has_end)
         receiver_try_finish(group);
-    else if (!receiver->is_stopped)
-        receiver_fetch(group);
+    else if (!receiver->has_stopped_fetching)
+        send_fetch(group);
 }
 
 /* Handles the result of SINK_FINISH. On success, keeps the final batch and tells the Raft core. The core then ends
- * the install, and receiver_installed hands that batch to the disk thread. */
+ * the install, and receiver_queue_final_batch hands that batch to the disk thread. */
 static void handle_finish_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -744,7 +742,7 @@ static void receiver_reset_log(struct group *group, struct store_batch *batch)
     group->last = status.last;
 }
 
-void receiver_installed(struct group *group, const struct raft_update *update)
+void receiver_queue_final_batch(struct group *group, const struct raft_update *update)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     struct node *node = group->node;
@@ -785,7 +783,7 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     notifications_installed(group); /* reports the slot's changes again, from the new rows */
 }
 
-void receiver_wrote_last(struct group *group)
+void receiver_on_final_batch_written(struct group *group)
 {
     assert(group->state == REPLICA_FINISHING || group->state == REPLICA_INSTALLING);
     if (group->state == REPLICA_FINISHING) /* otherwise the next install has already begun */
@@ -829,18 +827,18 @@ void receiver_tick(struct node *node)
             continue;
 
         if (raft_current_term(group->raft) != receiver->term) {
-            receiver->is_stopped = true; /* the sender is no longer the leader */
+            receiver->has_stopped_fetching = true; /* the sender is no longer the leader */
             release_extra_credits(group);
             continue;
         }
 
         /* Fetch again from the first chunk that is not written. */
-        bool is_stalled = node->now_ms - receiver->progress_ms >= NODE_CATCHUP_REFETCH_MS;
-        bool has_just_fetched = node->now_ms - receiver->fetched_ms < NODE_CATCHUP_REFETCH_MS;
+        bool is_stalled = node->now_ms - receiver->last_progress_ms >= NODE_CATCHUP_REFETCH_MS;
+        bool has_just_fetched = node->now_ms - receiver->last_fetch_ms < NODE_CATCHUP_REFETCH_MS;
         if (is_stalled && !has_just_fetched) {
             receiver->next_to_receive = receiver->next_to_write;
             receiver->has_end = false;
-            receiver_fetch(group);
+            send_fetch(group);
         }
     }
 }

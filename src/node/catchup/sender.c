@@ -59,7 +59,7 @@ struct session {
     enum node_catchup_reason reason;
     raft_term term;
     raft_index peer_applied_index; /* when the session began */
-    bool is_ordered;               /* the Raft core demands a full install, see sender_order_install */
+    bool is_full_ordered;          /* the Raft core demands a full install, see sender_order_install */
     struct raft_install install;
 
     bool is_job_running; /* while set, the background thread owns the fields from job to why */
@@ -77,9 +77,9 @@ struct session {
     enum err err;
     struct why why;
 
-    bool has_lost_link; /* the link broke: chunks that were sent may be lost */
-    bool was_fetched;   /* a FETCH has arrived; last_fetched_chunk is the chunk number of the last one */
-    uint64_t last_fetched_chunk;
+    bool has_lost_link;      /* the link broke: chunks that were sent may be lost */
+    bool has_received_fetch; /* a FETCH has arrived; last_requested_chunk is the chunk number of the last one */
+    uint64_t last_requested_chunk;
     uint64_t chunk_limit; /* chunks before this number may be sent */
     bool must_seek;       /* restart at chunk seek_chunk, which begins at seek_cursor */
     uint64_t seek_chunk;
@@ -112,7 +112,7 @@ static enum node_catchup_mode session_mode(const struct session *session)
 static void session_free(struct session *session)
 {
     assert(!session->is_job_running);
-    session->group->node->catchup->has_free_session = true; /* sender_run can now start a waiting install */
+    session->group->node->catchup->was_session_freed = true; /* sender_run can now start a waiting install */
     list_remove(&session->link);
     msg_source_close(session->source);
     buf_done(&session->cursor);
@@ -139,7 +139,7 @@ static bool send_body(struct node *node, node_id to, struct buf *frame)
     return node->world.send_frame(node->world.arg, to, FRAME_INSTALL, body);
 }
 
-void sender_send(struct node *node, node_id to, const struct chunk *chunk)
+void catchup_send_chunk(struct node *node, node_id to, const struct chunk *chunk)
 {
     struct buf frame = BUF_INIT;
     chunk_encode(&frame, chunk);
@@ -152,7 +152,7 @@ void sender_send(struct node *node, node_id to, const struct chunk *chunk)
 static void send_stop(struct node *node, node_id to, slot_id slot, uint64_t session, raft_term term, enum err err)
 {
     struct chunk chunk = {.kind = CHUNK_STOP, .slot = slot, .session = session, .term = term, .stop = err};
-    sender_send(node, to, &chunk);
+    catchup_send_chunk(node, to, &chunk);
 }
 
 /* Tells the peer that all rows are sent. The END chunk has what the peer needs to verify them, and the Raft
@@ -168,7 +168,7 @@ static void send_end(struct session *session)
     chunk.end.number = session->next_chunk;
     chunk.end.config_pos = session->install.config_pos;
     chunk.end.config = session->install.config;
-    sender_send(session->group->node, session->peer, &chunk);
+    catchup_send_chunk(session->group->node, session->peer, &chunk);
 }
 
 /* ---- the end of a session -------------------------------------------------------------------- */
@@ -236,7 +236,7 @@ static bool may_send(const struct group *group)
     return group->role == RAFT_LEADER && replica_may(group, REPLICA_LEAD);
 }
 
-void sender_check(struct group *group)
+void sender_end_obsolete_sessions(struct group *group)
 {
     struct node *node = group->node;
     if (list_is_empty(&node->catchup->sessions))
@@ -298,8 +298,8 @@ static void choose_install_kind(struct session *session)
 {
     const struct msg_source_estimate *estimate = &session->estimate;
     session->install.kind = RAFT_FULL;
-    if (session->is_ordered)
-        return; /* open_done sets the reason */
+    if (session->is_full_ordered)
+        return; /* take_snapshot_done sets the reason */
 
     /* A delta needs the records of all deletes that the peer has missed, and must save at least half of the bytes. */
     if (!estimate->delta_possible) {
@@ -314,7 +314,7 @@ static void choose_install_kind(struct session *session)
 
 /* The first job of a session: takes the snapshot, and chooses the kind of install. Leaves the result in
  * session->err. Thread: background */
-static void open_run(struct node_background_job *job)
+static void take_snapshot_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
     assert(session->source == NULL);
@@ -416,9 +416,9 @@ static void session_report_if_corrupt(struct session *session)
     }
 }
 
-/* Called when open_run has ended. Offers the install to the peer. Closes the session instead if the snapshot has
- * failed, or if the session has ended or this node has lost its leadership meanwhile. */
-static void open_done(struct node_background_job *job)
+/* Called when take_snapshot_run has ended. Offers the install to the peer. Closes the session instead if the snapshot
+ * has failed, or if the session has ended or this node has lost its leadership meanwhile. */
+static void take_snapshot_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
     struct group *group = session->group;
@@ -449,10 +449,10 @@ static void open_done(struct node_background_job *job)
 
     /* For the log and the metrics, record why a full install was ordered. If sender_order_install was called for this
      * peer, use the reason that it was given. Otherwise the core has ordered it, as happens after a failed delta. */
-    if (session->is_ordered) {
+    if (session->is_full_ordered) {
         const struct slot_catchup *catchup = catchup_of(group);
-        bool is_by_sender_order = catchup->ordered_peer == session->peer;
-        session->reason = is_by_sender_order ? catchup->ordered_reason : NODE_WHY_REFUSED;
+        bool has_recorded_reason = catchup->ordered_peer == session->peer;
+        session->reason = has_recorded_reason ? catchup->ordered_reason : NODE_WHY_REFUSED;
     }
 
     log_info("node", "catch-up started",
@@ -517,7 +517,7 @@ static void queue_need(struct group *group, const struct raft_need *need)
 void sender_run(struct node *node)
 {
     struct catchup *catchup = node->catchup;
-    while (catchup->has_free_session && catchup->waiting_count > 0 && can_start_session(node)) {
+    while (catchup->was_session_freed && catchup->waiting_count > 0 && can_start_session(node)) {
         struct waiting_need next = catchup->waiting[0];
         catchup->waiting_count--;
         memmove(catchup->waiting, catchup->waiting + 1, catchup->waiting_count * sizeof(next));
@@ -526,12 +526,12 @@ void sender_run(struct node *node)
 
         /* A need from an earlier term is out of date, and is dropped. */
         if (group->role == RAFT_LEADER && raft_current_term(group->raft) == next.term)
-            sender_need(group, &next.need);
+            sender_start_or_queue(group, &next.need);
     }
-    catchup->has_free_session = false;
+    catchup->was_session_freed = false;
 }
 
-void sender_need(struct group *group, const struct raft_need *need)
+void sender_start_or_queue(struct group *group, const struct raft_need *need)
 {
     struct node *node = group->node;
     if (!may_send(group) || node->is_ending)
@@ -554,13 +554,13 @@ void sender_need(struct group *group, const struct raft_need *need)
     session->peer = need->peer;
     session->term = raft_current_term(group->raft);
     session->peer_applied_index = need->applied;
-    session->is_ordered = need->ordered;
+    session->is_full_ordered = need->ordered;
     session->started_ms = session->heard_ms = node->now_ms;
     list_init(&session->link);
     list_append(&node->catchup->sessions, &session->link);
 
-    session->job.run = open_run;
-    session->job.done = open_done;
+    session->job.run = take_snapshot_run;
+    session->job.done = take_snapshot_done;
     session->job.forget = session_job_dropped;
     session->is_job_running = true;
     background_submit(node, &session->job);
@@ -581,7 +581,7 @@ enum err sender_order_install(struct group *group, node_id peer, enum node_catch
 
 /* Reads and encodes the chunk with the number session->next_chunk into session->frame. After the last chunk, also
  * prepares the END in session->end. Leaves the result in session->err. Thread: background */
-static void chunk_run(struct node_background_job *job)
+static void read_chunk_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
     assert(session->source != NULL);
@@ -607,8 +607,8 @@ static void chunk_run(struct node_background_job *job)
 
 static void start_next_chunk(struct session *session);
 
-/* Called when chunk_run has ended. Sends the chunk that it has read, and starts to read the next one. */
-static void chunk_done(struct node_background_job *job)
+/* Called when read_chunk_run has ended. Sends the chunk that it has read, and starts to read the next one. */
+static void read_chunk_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
     struct node *node = session->group->node;
@@ -681,8 +681,8 @@ static void start_next_chunk(struct session *session)
     if (!is_allowed_by_peer || !is_within_rate)
         return;
 
-    session->job.run = chunk_run;
-    session->job.done = chunk_done;
+    session->job.run = read_chunk_run;
+    session->job.done = read_chunk_done;
     session->is_job_running = true;
     background_submit(node, &session->job);
 }
@@ -697,17 +697,18 @@ static bool link_is_sending(const struct session *session)
 
 /* Handles a FETCH, with which the peer asks for up to fetch->credits chunks, beginning with the chunk fetch->number.
  * Normally the session just reads on. If a chunk was lost, it goes back to the peer's position. */
-static void session_fetch(struct session *session, const struct chunk_fetch *fetch)
+static void session_handle_fetch(struct session *session, const struct chunk_fetch *fetch)
 {
     /* A new FETCH has a higher number than the one before: after writing chunk 4, the peer asks for 5. If it
      * asks for 5 again, that chunk has not arrived. After a broken link, any FETCH counts as such a repeat, because the
      * chunks that were under way may be lost. */
-    bool is_repeat = session->was_fetched && (fetch->number <= session->last_fetched_chunk || session->has_lost_link);
+    bool is_repeat =
+        session->has_received_fetch && (fetch->number <= session->last_requested_chunk || session->has_lost_link);
     bool is_in_transit = is_repeat && !session->has_lost_link && link_is_sending(session);
 
-    session->last_fetched_chunk = fetch->number;
+    session->last_requested_chunk = fetch->number;
     session->chunk_limit = fetch->number + fetch->credits;
-    session->was_fetched = true;
+    session->has_received_fetch = true;
     session->has_lost_link = false;
 
     /* The chunk is not lost: a slow link is still sending it. */
@@ -723,9 +724,9 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
 
     /* Seek to the peer's cursor if the session is at the wrong place. After a lost chunk, the seek goes back. It goes
      * forward if the peer is further than the session, as a peer that resumes from a stored cursor can be. */
-    bool is_ahead = fetch->number > session->next_chunk;
-    bool starts_at_cursor = session->next_chunk == 0 && fetch->cursor.len != 0;
-    if (is_repeat || is_ahead || starts_at_cursor) {
+    bool is_peer_ahead = fetch->number > session->next_chunk;
+    bool peer_resumes_copy = session->next_chunk == 0 && fetch->cursor.len != 0;
+    if (is_repeat || is_peer_ahead || peer_resumes_copy) {
         session->must_seek = true;
         session->seek_chunk = fetch->number;
         buf_clear(&session->seek_cursor);
@@ -741,7 +742,7 @@ static bool session_accepts(const struct session *session, const struct chunk *c
     return is_same && session->state != SESSION_ENDED;
 }
 
-void sender_fetch(struct node *node, node_id from, const struct chunk *chunk)
+void sender_handle_fetch(struct node *node, node_id from, const struct chunk *chunk)
 {
     struct session *session = session_find(node, chunk->slot, from);
     if (session == NULL || !session_accepts(session, chunk)) {
@@ -751,7 +752,7 @@ void sender_fetch(struct node *node, node_id from, const struct chunk *chunk)
 
     session->heard_ms = node->now_ms;
     session->state = SESSION_STREAMING;
-    session_fetch(session, &chunk->fetch);
+    session_handle_fetch(session, &chunk->fetch);
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */
@@ -788,7 +789,7 @@ void sender_tick(struct node *node)
     }
 }
 
-void sender_lost(struct node *node, node_id peer)
+void sender_on_link_broken(struct node *node, node_id peer)
 {
     for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next) {
         struct session *session = CONTAINER_OF(item, struct session, link);

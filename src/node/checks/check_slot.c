@@ -42,13 +42,13 @@
 /* The local replica's part in a check. */
 struct replica_check {
     struct group *group;
-    struct list calls;               /* calls that wait for the digest at their index */
+    struct list waiting_calls;       /* calls that wait for the digest at their index */
     struct store_snapshot *snapshot; /* owned; NULL: none */
-    raft_index index;                /* log index of the snapshot */
-    raft_term term;
+    raft_index snapshot_index;       /* the snapshot has the state after the CHECK entry with this index and term */
+    raft_term snapshot_term;
     uint64_t snapshot_ms; /* when the snapshot was taken */
 
-    bool is_running; /* while set, the background thread owns the fields from job to pace */
+    bool is_reading; /* while set, the background thread owns the fields from job to pace */
     struct node_background_job job;
     struct msg_check found;
     enum err err;
@@ -69,14 +69,14 @@ static struct replica_check *check_of(struct group *group)
     if (checks->check == NULL) {
         checks->check = alloc_zero(sizeof(*checks->check));
         checks->check->group = group;
-        list_init(&checks->check->calls);
+        list_init(&checks->check->waiting_calls);
     }
     return checks->check;
 }
 
 static void drop_snapshot(struct replica_check *check)
 {
-    assert(!check->is_running);
+    assert(!check->is_reading);
     store_snapshot_free(check->group->node->store, check->snapshot);
     check->snapshot = NULL;
 }
@@ -132,7 +132,7 @@ static void read_rows_run(struct node_background_job *job)
 static void read_rows_dropped(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
-    check->is_running = false;
+    check->is_reading = false;
 }
 
 /* ---- a replica: loop ------------------------------------------------------------------------- */
@@ -159,10 +159,10 @@ static void answer_unchecked(struct node *node, struct node_call *call, const ch
 }
 
 /* Whether a call waits for the digest at the log position of the snapshot. */
-static bool is_wanted(const struct replica_check *check)
+static bool has_call_for_snapshot(const struct replica_check *check)
 {
-    for (struct list *item = check->calls.next; item != &check->calls; item = item->next)
-        if (CALL_OF(item)->check.index == check->index && CALL_OF(item)->check.term == check->term)
+    for (struct list *item = check->waiting_calls.next; item != &check->waiting_calls; item = item->next)
+        if (CALL_OF(item)->check.index == check->snapshot_index && CALL_OF(item)->check.term == check->snapshot_term)
             return true;
     return false;
 }
@@ -185,8 +185,8 @@ static void read_rows_done(struct node_background_job *job)
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
     struct group *group = check->group;
     struct node *node = group->node;
-    assert(check->is_running);
-    check->is_running = false;
+    assert(check->is_reading);
+    check->is_reading = false;
     drop_snapshot(check);
 
     if (check->err == ERR_DISK_FAILED) {
@@ -200,7 +200,7 @@ static void read_rows_done(struct node_background_job *job)
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
         group->last_check_ms = check->snapshot_ms;
-        check->result_index = check->index;
+        check->result_index = check->snapshot_index;
         check->is_intact = fault == NULL;
         check->digest = check->err == OK ? check->found.recomputed : (struct hash128){0};
     }
@@ -208,52 +208,52 @@ static void read_rows_done(struct node_background_job *job)
     if (has_result && fault != NULL) {
         alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a check found damaged rows: %s", group->slot, fault);
         log_error("node", "a check found damaged rows", "slot=%u index=%" PRIu64 " detail=%s", group->slot,
-                  check->index, LOG_QUOTED(fault));
+                  check->snapshot_index, LOG_QUOTED(fault));
     }
 
     /* Answer the calls that ask about this snapshot. A damaged replica reports its stored digest instead of the
      * computed one. The stored digest still says what the rows should be, so it helps the leader to find a majority. */
-    LIST_EACH (item, &check->calls) {
+    LIST_EACH (item, &check->waiting_calls) {
         struct node_call *call = CALL_OF(item);
-        if (call->check.index != check->index)
+        if (call->check.index != check->snapshot_index)
             continue;
         if (!has_result)
             answer_unchecked(node, call, err_slug(check->err));
         else if (fault == NULL)
-            answer_call(node, call, check->index, NODE_CHECKED_OK, check->digest, "");
+            answer_call(node, call, check->snapshot_index, NODE_CHECKED_OK, check->digest, "");
         else
-            answer_call(node, call, check->index, NODE_DIVERGED, check->found.stored, fault);
+            answer_call(node, call, check->snapshot_index, NODE_DIVERGED, check->found.stored, fault);
     }
 }
 
 /* Starts the job that reads the snapshot, once both the snapshot and a call that waits for its digest are there. */
 static void start_reading_if_wanted(struct replica_check *check)
 {
-    if (check->is_running || check->snapshot == NULL || !is_wanted(check))
+    if (check->is_reading || check->snapshot == NULL || !has_call_for_snapshot(check))
         return;
-    check->is_running = true;
+    check->is_reading = true;
     atomic_store(&check->must_end, false);
     check->job = (struct node_background_job){
         .lane = NODE_BACKGROUND_CHECK, .run = read_rows_run, .done = read_rows_done, .forget = read_rows_dropped};
     background_submit(check->group->node, &check->job);
 }
 
-void check_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot)
+void check_adopt_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot)
 {
     assert(snapshot != NULL && index <= group->applied);
     struct replica_check *check = check_of(group);
 
     /* Only one snapshot can be read at a time. If an earlier check is still reading, drop the new snapshot.
      * check_slot_each_second then answers the leader's request for the new digest with "busy". */
-    if (check->is_running) {
+    if (check->is_reading) {
         store_snapshot_free(group->node->store, snapshot);
         return;
     }
 
     drop_snapshot(check); /* an earlier one that no call has asked for */
     check->snapshot = snapshot;
-    check->index = index;
-    check->term = term;
+    check->snapshot_index = index;
+    check->snapshot_term = term;
     check->snapshot_ms = group->node->now_ms;
     start_reading_if_wanted(check);
 }
@@ -269,8 +269,9 @@ static const char *why_unchecked(struct group *group)
 }
 
 /* Handles the leader's request for this replica's digest. The rows are read once both this request and the snapshot
- * (check_snapshot) are there; either can come first. The call waits in check->calls until read_rows_done answers it. */
-static void check_replica(struct group *group, struct node_call *call)
+ * (check_adopt_snapshot) are there; either can come first. The call waits in check->waiting_calls until read_rows_done
+ * answers it. */
+static void handle_digest_request(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     struct replica_check *check = check_of(group);
@@ -288,7 +289,7 @@ static void check_replica(struct group *group, struct node_call *call)
 
     call->priv.stage = WAITER_PENDING;
     call->priv.asked_ms = node->now_ms;
-    list_append(&check->calls, &call->priv.link);
+    list_append(&check->waiting_calls, &call->priv.link);
     start_reading_if_wanted(check);
 }
 
@@ -301,18 +302,18 @@ void check_slot_each_second(struct group *group)
     struct node *node = group->node;
 
     /* Stop reading if no call waits for the result any more. */
-    if (check->is_running && !is_wanted(check))
+    if (check->is_reading && !has_call_for_snapshot(check))
         atomic_store(&check->must_end, true);
 
     /* Close a snapshot for which no call has come in time. */
-    bool is_unused = !check->is_running && check->snapshot != NULL;
+    bool is_unused = !check->is_reading && check->snapshot != NULL;
     if (is_unused && node->now_ms - check->snapshot_ms > NODE_CHECK_WAIT_MS)
         drop_snapshot(check);
 
     /* Answer the calls that have no snapshot, if they cannot get one any more or have waited too long. */
-    LIST_EACH (item, &check->calls) {
+    LIST_EACH (item, &check->waiting_calls) {
         struct node_call *call = CALL_OF(item);
-        bool has_snapshot = check->snapshot != NULL && call->check.index == check->index;
+        bool has_snapshot = check->snapshot != NULL && call->check.index == check->snapshot_index;
         if (has_snapshot)
             continue;
 
@@ -324,7 +325,7 @@ void check_slot_each_second(struct group *group)
         if (reason != NULL)
             answer_unchecked(node, call, reason);
         else if (has_missed_snapshot)
-            answer_unchecked(node, call, check->is_running ? "busy" : "restarted");
+            answer_unchecked(node, call, check->is_reading ? "busy" : "restarted");
         else if (node->now_ms - call->priv.asked_ms > NODE_CHECK_WAIT_MS)
             answer_unchecked(node, call, "behind");
     }
@@ -352,7 +353,7 @@ void checks_end(struct node *node)
         struct replica_check *check = node->checks->slots[i].check;
         if (check != NULL) {
             atomic_store(&check->must_end, true);
-            waiter_end_list(node, &check->calls);
+            waiter_end_list(node, &check->waiting_calls);
         }
     }
     forward_end(node, NODE_CALL_CHECK); /* also end the checks that wait for other nodes */
@@ -362,7 +363,7 @@ void check_slot_free(struct group *group)
 {
     struct replica_check *check = checks_of(group)->check;
     if (check != NULL) {
-        assert(!check->is_running);
+        assert(!check->is_reading);
         drop_snapshot(check);
         free(check);
     }
@@ -370,13 +371,13 @@ void check_slot_free(struct group *group)
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-/* Whether a majority of the voters has reported this digest. `admin` has an item for every member, even for one that
+/* Whether a majority of the voters has reported this digest. `answers` has an item for every member, even for one that
  * has not answered. */
-static bool has_majority(const struct group *group, const struct node_admin *admin, struct hash128 digest)
+static bool has_majority(const struct group *group, const struct node_admin *answers, struct hash128 digest)
 {
     uint32_t voters = 0, agreeing = 0;
-    for (uint32_t i = 0; i < admin->items_count; i++) {
-        const struct node_admin_item *item = &admin->items[i];
+    for (uint32_t i = 0; i < answers->items_count; i++) {
+        const struct node_admin_item *item = &answers->items[i];
         if (raft_is_voter(group->raft, item->node)) {
             voters++;
             agreeing += item->checked != NODE_UNCHECKED && hash128_is_equal(item->digest, digest);
@@ -387,12 +388,12 @@ static bool has_majority(const struct group *group, const struct node_admin *adm
 
 /* Finds the right digest: a majority of the voters has reported it, and the rows of at least one of them match it.
  * Returns false if there is none. */
-static bool find_right_digest(const struct group *group, const struct node_admin *admin, struct hash128 *ret)
+static bool find_right_digest(const struct group *group, const struct node_admin *answers, struct hash128 *ret)
 {
-    for (uint32_t i = 0; i < admin->items_count; i++) {
-        const struct node_admin_item *item = &admin->items[i];
+    for (uint32_t i = 0; i < answers->items_count; i++) {
+        const struct node_admin_item *item = &answers->items[i];
         bool is_intact_voter = item->checked == NODE_CHECKED_OK && raft_is_voter(group->raft, item->node);
-        if (is_intact_voter && has_majority(group, admin, item->digest)) {
+        if (is_intact_voter && has_majority(group, answers, item->digest)) {
             *ret = item->digest;
             return true;
         }
@@ -400,20 +401,20 @@ static bool find_right_digest(const struct group *group, const struct node_admin
     return false;
 }
 
-static bool any_member_is(const struct node_admin *admin, enum node_checked checked)
+static bool any_member_is(const struct node_admin *answers, enum node_checked checked)
 {
-    for (uint32_t i = 0; i < admin->items_count; i++)
-        if (admin->items[i].checked == checked)
+    for (uint32_t i = 0; i < answers->items_count; i++)
+        if (answers->items[i].checked == checked)
             return true;
     return false;
 }
 
 /* Whether two replicas have different digests, although the rows of each match its own. */
-static bool is_split(const struct node_admin *admin)
+static bool intact_replicas_differ(const struct node_admin *answers)
 {
     const struct node_admin_item *previous = NULL;
-    for (uint32_t i = 0; i < admin->items_count; i++) {
-        const struct node_admin_item *item = &admin->items[i];
+    for (uint32_t i = 0; i < answers->items_count; i++) {
+        const struct node_admin_item *item = &answers->items[i];
         if (item->checked != NODE_CHECKED_OK)
             continue;
         if (previous != NULL && !hash128_is_equal(previous->digest, item->digest))
@@ -431,14 +432,14 @@ static void set_result(struct node_admin_item *item, enum node_checked checked, 
 
 /* Compares the members' answers, and sets *ret_right to the right digest. Returns false if there is none.
  *
- * A member that answers NODE_CHECKED_OK has only compared its rows with its own digest. It stays ok in `admin` only if
- * that is the right digest. */
-static bool judge_answers(const struct group *group, struct node_admin *admin, struct hash128 *ret_right)
+ * A member that answers NODE_CHECKED_OK has only compared its rows with its own digest. It stays ok in `answers` only
+ * if that is the right digest. */
+static bool judge_answers(const struct group *group, struct node_admin *answers, struct hash128 *ret_right)
 {
-    bool has_right_digest = find_right_digest(group, admin, ret_right);
-    bool do_digests_differ = is_split(admin);
-    for (uint32_t i = 0; i < admin->items_count; i++) {
-        struct node_admin_item *item = &admin->items[i];
+    bool has_right_digest = find_right_digest(group, answers, ret_right);
+    bool do_digests_differ = intact_replicas_differ(answers);
+    for (uint32_t i = 0; i < answers->items_count; i++) {
+        struct node_admin_item *item = &answers->items[i];
         if (item->checked != NODE_CHECKED_OK)
             continue;
 
@@ -454,14 +455,14 @@ static bool judge_answers(const struct group *group, struct node_admin *admin, s
 
 /* Called on the leader when every member has answered or failed. Compares the answers, quarantines the wrong
  * replicas, and answers the call with the result of each member. */
-static void on_all_answered(struct group *group, struct node_call *call, struct node_admin *admin)
+static void on_all_answered(struct group *group, struct node_call *call, struct node_admin *answers)
 {
     struct node *node = group->node;
-    struct hash128 right = {0};
-    bool has_right_digest = judge_answers(group, admin, &right);
-    bool has_diverged = any_member_is(admin, NODE_DIVERGED);
-    bool has_unchecked = any_member_is(admin, NODE_UNCHECKED);
-    call->admin = admin;
+    struct hash128 right_digest = {0};
+    bool has_right_digest = judge_answers(group, answers, &right_digest);
+    bool has_diverged = any_member_is(answers, NODE_DIVERGED);
+    bool has_unchecked = any_member_is(answers, NODE_UNCHECKED);
+    call->admin = answers;
     if (has_diverged && has_right_digest && group->role != RAFT_LEADER) {
         /* Only a leader can order the repairs, so the caller must retry with the new leader. */
         waiter_finish(node, call, ERR_NO_LEADER, "the leader changed while the slot was checked");
@@ -474,9 +475,9 @@ static void on_all_answered(struct group *group, struct node_call *call, struct 
 
     /* Quarantine the diverged replicas, but only if there is a right digest. Otherwise no replica is known to have good
      * rows to copy. */
-    for (uint32_t i = 0; i < admin->items_count && has_right_digest; i++)
-        if (admin->items[i].checked == NODE_DIVERGED)
-            digest_quarantine_member(group, admin->items[i].node, call->check.index, right);
+    for (uint32_t i = 0; i < answers->items_count && has_right_digest; i++)
+        if (answers->items[i].checked == NODE_DIVERGED)
+            digest_quarantine_member(group, answers->items[i].node, call->check.index, right_digest);
     waiter_finish(node, call, OK, NULL);
 }
 
@@ -486,7 +487,7 @@ void check_slot(struct group *group, struct node_call *call)
 
     /* The leader sends a copy of the call, with is_part set, to each member, itself included. */
     if (call->priv.is_part) {
-        check_replica(group, call);
+        handle_digest_request(group, call);
         return;
     }
 
@@ -496,7 +497,7 @@ void check_slot(struct group *group, struct node_call *call)
 
     /* Propose the CHECK command, and ask all members for their digest at its log position. That position identifies the
      * check; the id is only a serial number. */
-    struct command command = {.kind = COMMAND_CHECK, .check = {.id = ++node->checks->proposed}};
+    struct command command = {.kind = COMMAND_CHECK, .check = {.id = ++node->checks->proposed_count}};
     struct raft_pos pos;
     enum err err = route_propose_own(group, &command, &pos);
     if (err != OK) {

@@ -42,16 +42,16 @@ void checks_each_second(struct node *node)
         check_slot_each_second(&node->groups[i]);
 }
 
-void checks_forget(struct group *group)
+void checks_on_rows_replaced(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
-    checks->checked_ms = 0; /* the next damaged row may start a check at once */
+    checks->damage_check_ms = 0; /* the next damaged row may start a check at once */
 
     /* The rows have just been replaced by a copy. But a copy does not repair a damaged SST file of RocksDB. On a
      * node with such a file, the replica would be found wrong again and ask for another copy, without end. So it may
-     * not ask before copy_due_ms. */
+     * not ask before hide_quarantine_until_ms. */
     if (group->node->has_damaged_table)
-        checks->copy_due_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
+        checks->hide_quarantine_until_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
 
     atomic_store(&group->is_damaged, false);
     digest_discard_states(group);

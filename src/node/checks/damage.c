@@ -40,7 +40,7 @@
 static bool was_checked_recently(const struct group *group)
 {
     const struct slot_checks *checks = checks_of(group);
-    return checks->checked_ms != 0 && group->node->now_ms - checks->checked_ms < checks->wait_ms;
+    return checks->damage_check_ms != 0 && group->node->now_ms - checks->damage_check_ms < checks->recheck_delay_ms;
 }
 
 /* If this node leads the slot, tries to make another node the leader. A leader repairs other replicas by copying its
@@ -57,11 +57,11 @@ static bool transfer_leadership(struct group *group)
         return true;
 
     /* The caller delays its check of the slot while a transfer is in progress. If each failed transfer were retried at
-     * once, the check might never start. So wait NODE_RECHECK_MS between attempts, until hand_over_ms. */
-    if (group->node->now_ms < checks->hand_over_ms)
+     * once, the check might never start. So wait NODE_RECHECK_MS between attempts, until next_transfer_ms. */
+    if (group->node->now_ms < checks->next_transfer_ms)
         return false;
 
-    checks->hand_over_ms = group->node->now_ms + NODE_RECHECK_MS;
+    checks->next_transfer_ms = group->node->now_ms + NODE_RECHECK_MS;
     node_id to = route_choose_successor(group); /* the best next leader; 0: none */
     if (to == 0 || raft_transfer(group->raft, to) != OK)
         return false;
@@ -78,12 +78,12 @@ static void note_check_started(struct group *group, const char *job)
     uint64_t now_ms = group->node->now_ms;
 
     /* The delay doubles with each check. After a long time without damage, it begins again with the shortest one. */
-    bool is_new_damage = checks->checked_ms == 0 || now_ms - checks->checked_ms > 2 * NODE_RECHECK_MAX_MS;
-    checks->wait_ms = is_new_damage ? NODE_RECHECK_MS : checks->wait_ms * 2;
-    if (checks->wait_ms > NODE_RECHECK_MAX_MS)
-        checks->wait_ms = NODE_RECHECK_MAX_MS;
+    bool is_new_damage = checks->damage_check_ms == 0 || now_ms - checks->damage_check_ms > 2 * NODE_RECHECK_MAX_MS;
+    checks->recheck_delay_ms = is_new_damage ? NODE_RECHECK_MS : checks->recheck_delay_ms * 2;
+    if (checks->recheck_delay_ms > NODE_RECHECK_MAX_MS)
+        checks->recheck_delay_ms = NODE_RECHECK_MAX_MS;
 
-    checks->checked_ms = now_ms;
+    checks->damage_check_ms = now_ms;
     log_warn("node", "a row is damaged: checking the replicas of its slot", "slot=%u job=%s", group->slot, job);
 }
 
@@ -122,7 +122,7 @@ static void check_if_damaged(struct group *group)
 
     /* The report is handled. The next read of the damaged row sets is_damaged again. */
     atomic_store(&group->is_damaged, false);
-    checks->hand_over_ms = 0; /* after the next report, a transfer may be tried at once */
+    checks->next_transfer_ms = 0; /* after the next report, a transfer may be tried at once */
 }
 
 /* Copies the store's flag for a damaged SST file to the node, and raises the alarm when it becomes set. The store
@@ -220,7 +220,7 @@ void damage_stops_apply(struct group *group, const char *text)
      * the damaged row, so the replica then stays in REPLICA_INSTALLING. */
     if (group->state != REPLICA_INSTALLING)
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
-    receiver_halt(group); /* drops the entries that wait to be applied */
+    receiver_drop_applies_and_calls(group); /* drops the entries that wait to be applied */
 
     /* If another voter can lead the slot, quarantine this replica. The leader then sends it a full install. */
     if (!group_is_only_voter(group)) {

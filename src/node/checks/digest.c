@@ -40,18 +40,18 @@
 #include "wire/frame.h"
 
 /* The leader's record of another member. */
-struct answer {
+struct member_record {
     node_id peer;
     bool is_voter;
-    bool has_answered;         /* the member has sent a digest in this round */
-    bool is_repair_ordered;    /* the member was quarantined in this round */
-    struct hash128 digest;     /* valid if has_answered */
-    uint32_t silent_rounds;    /* rounds without an answer */
-    enum node_checked checked; /* the member's last result */
-    raft_index index;          /* log index of the last answer */
-    bool was_behind;           /* the member was down or far behind, and has not caught up yet */
-    bool had_install;          /* an install is part of the member's current catch-up */
-    bool is_being_replaced;    /* an install began in this round, so an answer may describe the old rows */
+    bool has_answered;             /* the member has sent a digest in this round */
+    bool is_repair_ordered;        /* the member was quarantined in this round */
+    struct hash128 digest;         /* valid if has_answered */
+    uint32_t silent_rounds;        /* rounds without an answer */
+    enum node_checked last_result; /* the member's last result */
+    raft_index index;              /* log index of the last answer */
+    bool was_behind;               /* the member was down or far behind, and has not caught up yet */
+    bool had_install;              /* an install is part of the member's current catch-up */
+    bool is_being_replaced;        /* an install began in this round, so an answer may describe the old rows */
 };
 
 /* The last states (log index and digest) that this replica has reached by applying entries. */
@@ -65,16 +65,16 @@ struct comparison {
     struct digest_ring strides; /* at multiples of NODE_DIGEST_STRIDE */
 
     /* follower: the leader's question about an index that is not applied yet; index 0: none */
-    struct wire_digest pending;
-    node_id pending_from;
+    struct wire_digest deferred_question;
+    node_id deferred_question_from;
 
     /* leader */
-    struct row_applied sent; /* the state sent in this round; index 0: none */
-    raft_term term;          /* of this round */
-    struct answer answers[RAFT_MEMBERS_MAX * 2];
-    uint32_t answers_count;
-    bool self_is_voter;             /* whether this replica is a voter */
-    enum node_checked self_checked; /* this replica's last result, at self_index */
+    struct row_applied leader_state; /* the state sent in this round; index 0: none */
+    raft_term term;                  /* of this round */
+    struct member_record records[RAFT_MEMBERS_MAX * 2];
+    uint32_t records_count;
+    bool self_is_voter;                 /* whether this replica is a voter */
+    enum node_checked self_last_result; /* this replica's last result, at self_index */
     raft_index self_index;
     bool has_quarantined_self; /* the leader found itself in the minority in this round */
 };
@@ -150,7 +150,7 @@ static void send_answer(struct group *group, node_id to, const struct wire_diges
 
 /* ---- every replica records its states -------------------------------------------------------- */
 
-void digest_applied(struct group *group, const struct row_applied *state)
+void digest_on_applied(struct group *group, const struct row_applied *state)
 {
     struct comparison *comparison = comparison_of(group);
     ring_add(&comparison->recent, state);
@@ -159,14 +159,15 @@ void digest_applied(struct group *group, const struct row_applied *state)
 
     /* The leader may have asked about an index that was not applied yet (pending.index; 0: it has not). Answer once
      * that index is reached. */
-    struct wire_digest pending = comparison->pending;
-    if (pending.index != 0 && state->index >= pending.index) {
-        comparison->pending.index = 0;
-        send_answer(group, comparison->pending_from, &pending, find_state(comparison, pending.index));
+    struct wire_digest deferred_question = comparison->deferred_question;
+    if (deferred_question.index != 0 && state->index >= deferred_question.index) {
+        comparison->deferred_question.index = 0;
+        send_answer(group, comparison->deferred_question_from, &deferred_question,
+                    find_state(comparison, deferred_question.index));
     }
 }
 
-raft_index digest_pause(const struct group *group, raft_index from, raft_index to)
+raft_index digest_choose_batch_end(const struct group *group, raft_index from, raft_index to)
 {
     assert(from > 0 && from <= to);
     const struct comparison *comparison = checks_of(group)->comparison;
@@ -179,8 +180,8 @@ raft_index digest_pause(const struct group *group, raft_index from, raft_index t
     raft_index last_index = MIN(next_multiple, to);
 
     /* Stop earlier if the leader's question waits for an index in this batch. */
-    if (comparison != NULL && comparison->pending.index >= from)
-        last_index = MIN(last_index, comparison->pending.index);
+    if (comparison != NULL && comparison->deferred_question.index >= from)
+        last_index = MIN(last_index, comparison->deferred_question.index);
     return last_index;
 }
 
@@ -189,34 +190,34 @@ void digest_discard_states(struct group *group)
     struct comparison *comparison = checks_of(group)->comparison;
     if (comparison != NULL) {
         comparison->recent = comparison->strides = (struct digest_ring){0};
-        comparison->pending.index = 0;
+        comparison->deferred_question.index = 0;
     }
 }
 
 /* ---- the leader begins a round --------------------------------------------------------------- */
 
 /* Returns the leader's record of the member `peer`, which may not have answered yet. NULL if there is no record. */
-static struct answer *find_answer(struct comparison *comparison, node_id peer)
+static struct member_record *find_record(struct comparison *comparison, node_id peer)
 {
-    for (uint32_t i = 0; i < comparison->answers_count; i++)
-        if (comparison->answers[i].peer == peer)
-            return &comparison->answers[i];
+    for (uint32_t i = 0; i < comparison->records_count; i++)
+        if (comparison->records[i].peer == peer)
+            return &comparison->records[i];
     return NULL;
 }
 
-void digest_note_install(struct group *group, node_id peer)
+void digest_on_install_offered(struct group *group, node_id peer)
 {
     struct comparison *comparison = checks_of(group)->comparison;
-    struct answer *answer = comparison == NULL ? NULL : find_answer(comparison, peer);
-    if (answer != NULL)
-        answer->had_install = answer->is_being_replaced = true;
+    struct member_record *record = comparison == NULL ? NULL : find_record(comparison, peer);
+    if (record != NULL)
+        record->had_install = record->is_being_replaced = true;
 }
 
 /* Keeps the metric that counts how often a member catches up from the Raft log alone, without an install. The leader
  * calls this for each member in each round. `peer` is Raft's view of the member, and last_index is the end of the
  * leader's log. */
-static void count_catchup_by_log(struct group *group, struct answer *member, const struct raft_progress_status *peer,
-                                 raft_index last_index)
+static void count_catchup_by_log(struct group *group, struct member_record *member,
+                                 const struct raft_progress_status *peer, raft_index last_index)
 {
     struct node *node = group->node;
     uint64_t lag = last_index - peer->match;
@@ -244,32 +245,32 @@ static void count_catchup_by_log(struct group *group, struct answer *member, con
     member->was_behind = member->had_install = false;
 }
 
-/* Rebuilds the leader's records (comparison->answers) for a new round from the slot's current members. Keeps the
+/* Rebuilds the leader's records (comparison->records) for a new round from the slot's current members. Keeps the
  * last result of each member, but clears its answer. Also updates the metric of catch-ups. */
-static void reset_answers(struct group *group, const struct raft_status *status)
+static void reset_records(struct group *group, const struct raft_status *status)
 {
     struct comparison *comparison = comparison_of(group);
-    struct answer members[ARRAY_LEN(comparison->answers)];
+    struct member_record new_records[ARRAY_LEN(comparison->records)];
     uint32_t count = 0;
-    for (uint32_t i = 0; i < status->peers_count && count < ARRAY_LEN(members); i++) {
-        const struct answer *known = find_answer(comparison, status->peers[i].peer);
-        members[count] = known == NULL ? (struct answer){.peer = status->peers[i].peer} : *known;
-        struct answer *answer = &members[count++];
+    for (uint32_t i = 0; i < status->peers_count && count < ARRAY_LEN(new_records); i++) {
+        const struct member_record *previous = find_record(comparison, status->peers[i].peer);
+        new_records[count] = previous == NULL ? (struct member_record){.peer = status->peers[i].peer} : *previous;
+        struct member_record *record = &new_records[count++];
 
-        answer->is_voter = raft_is_voter(group->raft, answer->peer);
-        answer->has_answered = answer->is_repair_ordered = answer->is_being_replaced = false;
-        count_catchup_by_log(group, answer, &status->peers[i], status->last.index);
+        record->is_voter = raft_is_voter(group->raft, record->peer);
+        record->has_answered = record->is_repair_ordered = record->is_being_replaced = false;
+        count_catchup_by_log(group, record, &status->peers[i], status->last.index);
 
         /* The last result expires if the member is down, receives an install, or has not answered for several
          * rounds. */
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
-        answer->silent_rounds++;
-        if (answer->silent_rounds > NODE_DIGEST_ROUNDS || is_away)
-            answer->checked = NODE_UNCHECKED;
+        record->silent_rounds++;
+        if (record->silent_rounds > NODE_DIGEST_ROUNDS || is_away)
+            record->last_result = NODE_UNCHECKED;
     }
 
-    memcpy(comparison->answers, members, count * sizeof(members[0]));
-    comparison->answers_count = count;
+    memcpy(comparison->records, new_records, count * sizeof(new_records[0]));
+    comparison->records_count = count;
     comparison->self_is_voter = raft_is_voter(group->raft, status->self);
 }
 
@@ -278,11 +279,11 @@ static void reset_answers(struct group *group, const struct raft_status *status)
 static bool has_majority(const struct comparison *comparison, struct hash128 digest)
 {
     uint32_t voters = comparison->self_is_voter;
-    uint32_t agreeing = comparison->self_is_voter && hash128_is_equal(comparison->sent.digest, digest);
-    for (uint32_t i = 0; i < comparison->answers_count; i++) {
-        const struct answer *answer = &comparison->answers[i];
-        voters += answer->is_voter;
-        agreeing += answer->is_voter && answer->has_answered && hash128_is_equal(answer->digest, digest);
+    uint32_t agreeing = comparison->self_is_voter && hash128_is_equal(comparison->leader_state.digest, digest);
+    for (uint32_t i = 0; i < comparison->records_count; i++) {
+        const struct member_record *record = &comparison->records[i];
+        voters += record->is_voter;
+        agreeing += record->is_voter && record->has_answered && hash128_is_equal(record->digest, digest);
     }
     return agreeing * 2 > voters;
 }
@@ -290,14 +291,14 @@ static bool has_majority(const struct comparison *comparison, struct hash128 dig
 /* Sets *ret to the digest that a majority of the voters has in the current round. Returns false if there is none. */
 static bool find_majority(const struct comparison *comparison, struct hash128 *ret)
 {
-    if (has_majority(comparison, comparison->sent.digest)) {
-        *ret = comparison->sent.digest;
+    if (has_majority(comparison, comparison->leader_state.digest)) {
+        *ret = comparison->leader_state.digest;
         return true;
     }
-    for (uint32_t i = 0; i < comparison->answers_count; i++) {
-        const struct answer *answer = &comparison->answers[i];
-        if (answer->has_answered && has_majority(comparison, answer->digest)) {
-            *ret = answer->digest;
+    for (uint32_t i = 0; i < comparison->records_count; i++) {
+        const struct member_record *record = &comparison->records[i];
+        if (record->has_answered && has_majority(comparison, record->digest)) {
+            *ret = record->digest;
             return true;
         }
     }
@@ -307,26 +308,26 @@ static bool find_majority(const struct comparison *comparison, struct hash128 *r
 /* Called by the leader at the end of a round. If the replicas are split (their digests differ) and no digest has a
  * majority, nobody knows whose rows are right. The slot then becomes undecided: it refuses appends until a later round
  * finds a majority. */
-static void detect_split(struct group *group)
+static void mark_undecided_if_split(struct group *group)
 {
     assert(group->role == RAFT_LEADER);
     const struct comparison *comparison = comparison_of(group);
-    struct hash128 right;
+    struct hash128 right_digest;
     bool is_split = false;
-    for (uint32_t i = 0; i < comparison->answers_count; i++) {
-        const struct answer *answer = &comparison->answers[i];
-        is_split |= answer->has_answered && !hash128_is_equal(answer->digest, comparison->sent.digest);
+    for (uint32_t i = 0; i < comparison->records_count; i++) {
+        const struct member_record *record = &comparison->records[i];
+        is_split |= record->has_answered && !hash128_is_equal(record->digest, comparison->leader_state.digest);
     }
 
-    if (!is_split || find_majority(comparison, &right) || group->is_undecided)
+    if (!is_split || find_majority(comparison, &right_digest) || group->is_undecided)
         return;
 
     group->is_undecided = true;
     alarm_raise(group->node, NODE_ALARM_DIVERGED,
                 "slot %u: replicas differ at index %" PRIu64 " and no state has a majority", group->slot,
-                comparison->sent.index);
+                comparison->leader_state.index);
     log_error("node", "replicas differ, and no majority of them is equal: refusing appends", "slot=%u index=%" PRIu64,
-              group->slot, comparison->sent.index);
+              group->slot, comparison->leader_state.index);
 }
 
 /* Ends the previous round, begins a new one, and sets *ret to the question for the followers. Returns false if this
@@ -345,25 +346,25 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
 
     /* If this node was elected again since its last round, the results of that round are out of date. */
     if (comparison->term != status.term) {
-        comparison->answers_count = 0;
-        comparison->sent.index = 0;
-        comparison->self_checked = NODE_UNCHECKED;
+        comparison->records_count = 0;
+        comparison->leader_state.index = 0;
+        comparison->self_last_result = NODE_UNCHECKED;
         group->is_undecided = false;
     }
 
     /* End the previous round, and begin the next one. */
-    detect_split(group);
-    reset_answers(group, &status);
+    mark_undecided_if_split(group);
+    reset_records(group, &status);
     comparison->term = status.term;
 
     /* Choose the state to ask about. In an idle slot, all replicas stop at the same index, so the last applied state
      * (`local`) will do. In a busy slot, only the multiples of NODE_DIGEST_STRIDE are recorded by all replicas. So
      * prefer the newest multiple, if the slot has passed one since the previous question. */
     const struct row_applied *at_stride = ring_newest(&comparison->strides);
-    if (at_stride != NULL && at_stride->index > comparison->sent.index)
+    if (at_stride != NULL && at_stride->index > comparison->leader_state.index)
         local = *at_stride;
 
-    comparison->sent = local;
+    comparison->leader_state = local;
     comparison->has_quarantined_self = false;
     *ret = (struct wire_digest){
         .slot = group->slot, .verdict = DIGEST_FROM_LEADER, .index = local.index, .digest = local.digest};
@@ -377,10 +378,10 @@ void digest_each_second(struct node *node)
     struct wire_digest *digests = arena_alloc(&node->scratch, slots_count * sizeof(*digests));
     uint32_t count = 0;
 
-    /* Only slots_count slots begin a round in each second, so they take turns. digest_at is the next one. */
+    /* Only slots_count slots begin a round in each second, so they take turns. next_digest_slot is the next one. */
     for (uint32_t i = 0; i < slots_count && !node->is_failed; i++) {
-        struct group *group = &node->groups[checks->digest_at];
-        checks->digest_at = (checks->digest_at + 1) % node->groups_count;
+        struct group *group = &node->groups[checks->next_digest_slot];
+        checks->next_digest_slot = (checks->next_digest_slot + 1) % node->groups_count;
         if (begin_round(group, &digests[count]))
             count++;
         group_mark_stats_stale(group);
@@ -395,22 +396,24 @@ void digest_each_second(struct node *node)
 /* ---- the leader compares --------------------------------------------------------------------- */
 
 /* Tells another member that its digest at `index` is wrong, so that it quarantines itself, and orders a full install
- * for it. `right` is the correct digest. */
-static void quarantine_member(struct group *group, struct answer *answer, raft_index index, struct hash128 right)
+ * for it. `right_digest` is the correct digest. */
+static void quarantine_member(struct group *group, struct member_record *record, raft_index index,
+                              struct hash128 right_digest)
 {
     assert(group->role == RAFT_LEADER);
-    assert(answer->peer != group->node->options.id);
+    assert(record->peer != group->node->options.id);
     struct node *node = group->node;
-    answer->is_repair_ordered = true;
-    if (answer->checked != NODE_DIVERGED) {
-        answer->checked = NODE_DIVERGED;
+    record->is_repair_ordered = true;
+    if (record->last_result != NODE_DIVERGED) {
+        record->last_result = NODE_DIVERGED;
         log_error("node", "a replica has diverged from the majority: replacing it with a full copy",
-                  "slot=%u peer=%" PRIu64 " index=%" PRIu64, group->slot, answer->peer, index);
+                  "slot=%u peer=%" PRIu64 " index=%" PRIu64, group->slot, record->peer, index);
     }
 
-    struct wire_digest verdict = {.slot = group->slot, .verdict = DIGEST_DIFFERENT, .index = index, .digest = right};
-    send_digests(node, answer->peer, &verdict, 1);
-    (void)sender_order_install(group, answer->peer, NODE_WHY_DIVERGED); /* if refused, the next round tries again */
+    struct wire_digest verdict = {
+        .slot = group->slot, .verdict = DIGEST_DIFFERENT, .index = index, .digest = right_digest};
+    send_digests(node, record->peer, &verdict, 1);
+    (void)sender_order_install(group, record->peer, NODE_WHY_DIVERGED); /* if refused, the next round tries again */
 }
 
 /* Takes this replica out of service, across restarts, until an install has replaced its rows. */
@@ -431,7 +434,7 @@ static void quarantine_local_replica(struct group *group)
         replica_enter(group, REPLICA_DAMAGED);
 
     /* End the installs that this replica sends, because they would copy wrong rows. */
-    sender_check(group);
+    sender_end_obsolete_sessions(group);
 
     group_mark_dirty(group);
     group_mark_stats_stale(group);
@@ -443,7 +446,7 @@ static void quarantine_as_leader(struct group *group, raft_index index)
     assert(group->role == RAFT_LEADER);
     log_error("node", "this replica has diverged from the majority: handing its leadership to another node",
               "slot=%u index=%" PRIu64, group->slot, index);
-    comparison_of(group)->self_checked = NODE_DIVERGED;
+    comparison_of(group)->self_last_result = NODE_DIVERGED;
     alarm_raise(group->node, NODE_ALARM_DIVERGED,
                 "slot %u: this replica led and differs from a majority at index %" PRIu64, group->slot, index);
     quarantine_local_replica(group);
@@ -458,23 +461,23 @@ void digest_quarantine_damaged(struct group *group, const char *detail)
     alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u: %s", group->slot, detail);
     alarm_raise(group->node, NODE_ALARM_DIVERGED, "slot %u: this replica has damaged rows and waits for a full copy",
                 group->slot);
-    comparison_of(group)->self_checked = NODE_DIVERGED;
+    comparison_of(group)->self_last_result = NODE_DIVERGED;
     quarantine_local_replica(group);
 }
 
-void digest_quarantine_member(struct group *group, node_id member, raft_index index, struct hash128 right)
+void digest_quarantine_member(struct group *group, node_id member, raft_index index, struct hash128 right_digest)
 {
     /* A node that has just become leader has no record of the member yet. Beginning a round creates the records; its
      * question is not sent. */
-    struct answer *answer = find_answer(comparison_of(group), member);
+    struct member_record *record = find_record(comparison_of(group), member);
     struct wire_digest unused;
-    if (answer == NULL && begin_round(group, &unused))
-        answer = find_answer(comparison_of(group), member);
+    if (record == NULL && begin_round(group, &unused))
+        record = find_record(comparison_of(group), member);
 
     if (member == group->node->options.id)
         quarantine_as_leader(group, index);
-    else if (answer != NULL) /* NULL: the member has left the slot */
-        quarantine_member(group, answer, index, right);
+    else if (record != NULL) /* NULL: the member has left the slot */
+        quarantine_member(group, record, index, right_digest);
 }
 
 /* Judges the round with the answers so far, once a digest has a majority. Records the result of each replica that
@@ -482,31 +485,31 @@ void digest_quarantine_member(struct group *group, node_id member, raft_index in
 static void judge_round(struct group *group)
 {
     struct comparison *comparison = comparison_of(group);
-    struct hash128 right = {0};
-    if (!find_majority(comparison, &right))
+    struct hash128 right_digest = {0};
+    if (!find_majority(comparison, &right_digest))
         return;
 
     group->is_undecided = false;
 
     /* The leader itself is wrong. The next leader orders its install. */
-    if (!hash128_is_equal(comparison->sent.digest, right)) {
+    if (!hash128_is_equal(comparison->leader_state.digest, right_digest)) {
         if (!comparison->has_quarantined_self) {
             comparison->has_quarantined_self = true;
-            quarantine_as_leader(group, comparison->sent.index);
+            quarantine_as_leader(group, comparison->leader_state.index);
         }
         return;
     }
 
-    comparison->self_checked = NODE_CHECKED_OK;
-    comparison->self_index = comparison->sent.index;
-    for (uint32_t i = 0; i < comparison->answers_count; i++) {
-        struct answer *answer = &comparison->answers[i];
-        if (!answer->has_answered)
+    comparison->self_last_result = NODE_CHECKED_OK;
+    comparison->self_index = comparison->leader_state.index;
+    for (uint32_t i = 0; i < comparison->records_count; i++) {
+        struct member_record *record = &comparison->records[i];
+        if (!record->has_answered)
             continue;
-        if (hash128_is_equal(answer->digest, right))
-            answer->checked = NODE_CHECKED_OK;
-        else if (!answer->is_repair_ordered)
-            quarantine_member(group, answer, comparison->sent.index, right);
+        if (hash128_is_equal(record->digest, right_digest))
+            record->last_result = NODE_CHECKED_OK;
+        else if (!record->is_repair_ordered)
+            quarantine_member(group, record, comparison->leader_state.index, right_digest);
     }
 }
 
@@ -522,17 +525,17 @@ static struct hash128 inverse_of(struct hash128 digest)
  *
  * The member is known to be wrong, so no majority has to confirm that. Waiting for one could block the repair for
  * ever, if other members have left since the quarantine began. */
-static bool receive_quarantined(struct group *group, struct answer *answer, const struct wire_digest *received)
+static bool repair_if_quarantined(struct group *group, struct member_record *record, const struct wire_digest *received)
 {
-    const struct row_applied *sent = &comparison_of(group)->sent;
-    if (!hash128_is_equal(received->digest, inverse_of(sent->digest)))
+    const struct row_applied *leader_state = &comparison_of(group)->leader_state;
+    if (!hash128_is_equal(received->digest, inverse_of(leader_state->digest)))
         return false;
 
     STAT_ADD(group->node, digests_different_total, 1);
-    answer->index = received->index;
-    answer->silent_rounds = 0;
-    if (!answer->is_repair_ordered)
-        quarantine_member(group, answer, sent->index, sent->digest);
+    record->index = received->index;
+    record->silent_rounds = 0;
+    if (!record->is_repair_ordered)
+        quarantine_member(group, record, leader_state->index, leader_state->digest);
     group_mark_stats_stale(group);
     return true;
 }
@@ -542,30 +545,30 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
 {
     struct node *node = group->node;
     struct comparison *comparison = comparison_of(group);
-    struct answer *answer = find_answer(comparison, from);
+    struct member_record *record = find_record(comparison, from);
     bool still_leads = group->role == RAFT_LEADER && comparison->term == raft_current_term(group->raft);
-    if (!still_leads || received->index != comparison->sent.index)
+    if (!still_leads || received->index != comparison->leader_state.index)
         return; /* it answers an earlier comparison */
 
     /* `answer` is the leader's record of the sender, or NULL if the sender is no member. Only a member's first answer
      * counts. If an install for the member began in this round, its digest may still be that of the old rows. */
-    if (answer == NULL || answer->has_answered || answer->is_being_replaced)
+    if (record == NULL || record->has_answered || record->is_being_replaced)
         return;
 
     if (received->verdict == DIGEST_UNKNOWN) {
         STAT_ADD(node, digests_unknown_total, 1);
         return;
     }
-    if (receive_quarantined(group, answer, received))
+    if (repair_if_quarantined(group, record, received))
         return;
 
-    bool is_equal = hash128_is_equal(received->digest, comparison->sent.digest);
+    bool is_equal = hash128_is_equal(received->digest, comparison->leader_state.digest);
     STAT_ADD(node, digests_equal_total, is_equal);
     STAT_ADD(node, digests_different_total, !is_equal);
-    answer->has_answered = true;
-    answer->digest = received->digest;
-    answer->index = received->index;
-    answer->silent_rounds = 0;
+    record->has_answered = true;
+    record->digest = received->digest;
+    record->index = received->index;
+    record->silent_rounds = 0;
     judge_round(group);
     group_mark_stats_stale(group);
 }
@@ -606,9 +609,9 @@ static void receive_question(struct group *group, node_id from, const struct wir
 
     /* A quarantined replica normally says so in its answer, and the leader then sends it a full install. But no install
      * repairs a damaged RocksDB file (has_damaged_table), so a node with such a file would get installs without pause.
-     * After each install, it therefore hides a new quarantine until copy_due_ms. */
-    bool hides_quarantine =
-        group->is_diverged && group->node->has_damaged_table && group->node->now_ms < checks_of(group)->copy_due_ms;
+     * After each install, it therefore hides a new quarantine until hide_quarantine_until_ms. */
+    bool hides_quarantine = group->is_diverged && group->node->has_damaged_table &&
+                            group->node->now_ms < checks_of(group)->hide_quarantine_until_ms;
 
     /* Answer "unknown" if the sender is not the leader, the rows are being replaced, or the quarantine is hidden. */
     if (group->leader != from || group->state == REPLICA_INSTALLING || hides_quarantine) {
@@ -632,15 +635,15 @@ static void receive_question(struct group *group, node_id from, const struct wir
     /* Right after a restart or an install, even the last applied index has no record. But the store has its digest, so
      * record it now. */
     if (local == NULL && question->index == group->applied && stored.index == question->index) {
-        digest_applied(group, &stored);
+        digest_on_applied(group, &stored);
         local = &stored;
     }
 
-    /* This replica has not begun to apply the index. Keep the question: digest_applied answers it when the replica gets
-     * there. */
+    /* This replica has not begun to apply the index. Keep the question: digest_on_applied answers it when the replica
+     * gets there. */
     if (local == NULL && question->index > group->applying) {
-        comparison->pending = *question;
-        comparison->pending_from = from;
+        comparison->deferred_question = *question;
+        comparison->deferred_question_from = from;
         return;
     }
 
@@ -667,7 +670,7 @@ void digest_receive(struct node *node, node_id from, const struct wire_digest *d
 
 /* ---- what clients see ------------------------------------------------------------------------ */
 
-enum node_checked digest_checked(const struct group *group, node_id peer, raft_index *ret_index)
+enum node_checked digest_last_result(const struct group *group, node_id peer, raft_index *ret_index)
 {
     struct comparison *comparison = checks_of(group)->comparison;
     *ret_index = 0;
@@ -675,11 +678,11 @@ enum node_checked digest_checked(const struct group *group, node_id peer, raft_i
         return NODE_UNCHECKED;
     if (peer == group->node->options.id) {
         *ret_index = comparison->self_index;
-        return comparison->self_checked;
+        return comparison->self_last_result;
     }
-    const struct answer *answer = find_answer(comparison, peer);
-    if (answer == NULL)
+    const struct member_record *record = find_record(comparison, peer);
+    if (record == NULL)
         return NODE_UNCHECKED;
-    *ret_index = answer->index;
-    return answer->checked;
+    *ret_index = record->index;
+    return record->last_result;
 }

@@ -12,20 +12,20 @@ struct slot_checks {
     struct comparison *comparison; /* owned, digest.c; NULL: not needed yet */
     struct replica_check *check;   /* owned, check_slot.c; NULL: not needed yet */
     /* earliest time at which a leader with a damaged row tries again to transfer its leadership (damage.c) */
-    uint64_t hand_over_ms;
+    uint64_t next_transfer_ms;
     bool has_reported_lost_log; /* the alarm about a lost log was raised since startup */
-    uint64_t checked_ms;        /* start of the last check caused by a damaged row; 0: none since the last install */
-    uint64_t wait_ms;           /* minimum time from checked_ms to the next such check */
-    uint64_t copy_due_ms;       /* with a damaged SST file: the replica asks for no full copy before this time */
-    struct owed repair;         /* since when the replica has needed a repair, for the metrics */
+    uint64_t damage_check_ms;   /* start of the last check caused by a damaged row; 0: none since the last install */
+    uint64_t recheck_delay_ms;  /* minimum time from damage_check_ms to the next such check */
+    uint64_t hide_quarantine_until_ms; /* with a damaged SST file: the replica asks for no full copy before this time */
+    struct owed repair;                /* since when the replica has needed a repair, for the metrics */
 };
 
 struct checks {
     struct slot_checks *slots; /* owned */
 
-    uint64_t proposed;         /* number of CHECK commands proposed since startup */
+    uint64_t proposed_count;   /* number of CHECK commands proposed since startup */
     uint64_t cache_cleared_us; /* when a check last emptied the store's cache. Thread: background, lane CHECK */
-    uint32_t digest_at;        /* slot whose digest is compared next */
+    uint32_t next_digest_slot; /* slot whose digest is compared next */
 };
 
 static inline struct slot_checks *checks_of(const struct group *group)

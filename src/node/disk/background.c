@@ -16,13 +16,13 @@ struct background {
     struct list waiting[NODE_BACKGROUND_READ + 1];              /* queued jobs, by lane; see queue_of */
     struct node_background_job *running[NODE_BACKGROUND_LANES]; /* NULL: none */
     uint64_t tick;                                              /* number of calls of background_tick_reads */
-    struct read_lane {
-        atomic_uint reads;      /* incremented by the thread when a read of the store begins and when it ends */
-        unsigned seen_reads;    /* `reads` at the last tick */
-        uint64_t progress_tick; /* when the lane's job began, or its last read ended */
+    struct read_progress {
+        atomic_uint reads;           /* incremented by the thread when a read of the store begins and when it ends */
+        unsigned seen_reads;         /* `reads` at the last tick */
+        uint64_t last_progress_tick; /* when the lane's job began, or its last read ended */
     } lanes[NODE_READ_LANES];
     struct watched_thread {
-        struct read_lane lane;
+        struct read_progress progress;
         atomic_uint works_begun;   /* number of calls of node_watch_read_thread */
         unsigned seen_works_begun; /* works_begun at the last tick */
         uint64_t work_began_tick;  /* when the thread began its current work, or was last seen outside a read */
@@ -45,7 +45,7 @@ bool background_is_idle(const struct node *node)
 }
 
 /* Returns the state of a read lane. lane must be at least NODE_BACKGROUND_READ. */
-static struct read_lane *read_lane(const struct node *node, unsigned lane)
+static struct read_progress *progress_of_lane(const struct node *node, unsigned lane)
 {
     return &node->background->lanes[lane - NODE_BACKGROUND_READ];
 }
@@ -55,7 +55,7 @@ void node_watch_read_thread(struct node *node, uint32_t number)
     assert(number < NODE_READ_THREADS_MAX);
     struct watched_thread *thread = &node->background->read_threads[number];
     atomic_fetch_add_explicit(&thread->works_begun, 1, memory_order_relaxed);
-    store_count_reads(&thread->lane.reads); /* from now on, the store counts the reads of this thread there */
+    store_count_reads(&thread->progress.reads); /* from now on, the store counts the reads of this thread there */
 }
 
 /* Measures two times for a watched thread: how long its current read has taken (hung_ms), and how long its current
@@ -64,23 +64,23 @@ void node_watch_read_thread(struct node *node, uint32_t number)
  *
  * Such a thread also does other things, such as sending a backup. That time must not be blamed on the disk, so both
  * times restart whenever the thread is seen outside a read. */
-static void tick_read_thread(struct watched_thread *thread, uint64_t tick, uint64_t tick_ms,
-                             struct background_reads *ret)
+static void measure_watched_thread(struct watched_thread *thread, uint64_t tick, uint64_t tick_ms,
+                                   struct background_reads *ret)
 {
-    unsigned reads = atomic_load_explicit(&thread->lane.reads, memory_order_relaxed);
+    unsigned reads = atomic_load_explicit(&thread->progress.reads, memory_order_relaxed);
     unsigned works_begun = atomic_load_explicit(&thread->works_begun, memory_order_relaxed);
 
     /* The store increments the count before and after each read, so the count is odd while the thread is inside one. */
     bool is_reading = reads % 2 == 1;
-    if (!is_reading || reads != thread->lane.seen_reads)
-        thread->lane.progress_tick = tick;
+    if (!is_reading || reads != thread->progress.seen_reads)
+        thread->progress.last_progress_tick = tick;
     if (!is_reading || works_begun != thread->seen_works_begun)
         thread->work_began_tick = tick;
 
-    thread->lane.seen_reads = reads;
+    thread->progress.seen_reads = reads;
     thread->seen_works_begun = works_begun;
 
-    ret->hung_ms = MAX((tick - thread->lane.progress_tick) * tick_ms, ret->hung_ms);
+    ret->hung_ms = MAX((tick - thread->progress.last_progress_tick) * tick_ms, ret->hung_ms);
     ret->oldest_ms = MAX((tick - thread->work_began_tick) * tick_ms, ret->oldest_ms);
 }
 
@@ -98,18 +98,18 @@ struct background_reads background_tick_reads(struct node *node)
 
         /* The store increments state->reads before and after each read. So if the value has changed since the last
          * tick, the lane does not hang. */
-        struct read_lane *state = read_lane(node, lane);
+        struct read_progress *state = progress_of_lane(node, lane);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
         if (reads != state->seen_reads)
-            state->progress_tick = tick;
+            state->last_progress_tick = tick;
         state->seen_reads = reads;
 
-        ret.hung_ms = MAX((tick - state->progress_tick) * tick_ms, ret.hung_ms);
+        ret.hung_ms = MAX((tick - state->last_progress_tick) * tick_ms, ret.hung_ms);
         ret.oldest_ms = MAX((tick - job->submitted_tick) * tick_ms, ret.oldest_ms);
     }
 
     for (unsigned i = 0; i < NODE_READ_THREADS_MAX; i++)
-        tick_read_thread(&node->background->read_threads[i], tick, tick_ms, &ret);
+        measure_watched_thread(&node->background->read_threads[i], tick, tick_ms, &ret);
     return ret;
 }
 
@@ -133,7 +133,7 @@ static void start_next_job(struct node *node, enum node_background_lane lane)
     job->lane = lane;
     node->background->running[lane] = job;
     if (lane >= NODE_BACKGROUND_READ)
-        read_lane(node, lane)->progress_tick = node->background->tick; /* a hang is timed from now */
+        progress_of_lane(node, lane)->last_progress_tick = node->background->tick; /* a hang is timed from now */
 
     node->world.background_submit(node->world.arg, job); /* passes the job to the lane's thread */
 }
@@ -190,7 +190,7 @@ void node_background_run(struct node_background_job *job)
 {
     /* On a read lane, let the store count this thread's reads, so that background_tick_reads sees the job's
      * progress. */
-    store_count_reads(job->lane >= NODE_BACKGROUND_READ ? &read_lane(job->node, job->lane)->reads : NULL);
+    store_count_reads(job->lane >= NODE_BACKGROUND_READ ? &progress_of_lane(job->node, job->lane)->reads : NULL);
     job->run(job);
     store_count_reads(NULL);
 }

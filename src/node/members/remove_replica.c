@@ -96,8 +96,8 @@ struct question {
     struct group *group;
 };
 
-/* Whether the leader's answer, which replica_answer_has_left has written, confirms that the replica may be removed.
- * An answer based on another revision of the member table, older or newer, is no confirmation. Sets *ret_leader_commit to
+/* Whether the leader's answer, which replica_answer_has_left has written, confirms that the replica may be removed. An
+ * answer based on another revision of the member table, older or newer, is no confirmation. Sets *ret_leader_commit to
  * the leader's last committed entry. */
 static bool is_confirmed(const struct group *group, const struct node_call *call, struct raft_pos *ret_leader_commit)
 {
@@ -355,7 +355,7 @@ static void remove_replica(struct group *group)
     /* Delete the slot's data and store the install marker. An install begins with the same two steps, so the
      * receiver of installs does the work. */
     receiver_remove(group, &marker, on_removed);
-    checks_forget(group); /* the results of consistency checks were about the deleted data */
+    checks_on_rows_replaced(group); /* the results of consistency checks were about the deleted data */
     disk_want_sync(node);
 }
 
