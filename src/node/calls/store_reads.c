@@ -101,13 +101,16 @@ bool query_is_of_slot(const struct node *node, const struct msg_query *query, ui
 
 struct msg_period query_recent_proofs(const struct node *node)
 {
+    /* A proof records when deleted data was verified to be gone from the disks. Its delete job is kept for keep_ms
+     * after that, so that the client can fetch a certificate of the erasure. */
     uint64_t keep_ms = MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
     uint64_t cutoff_ms = node_ago_ms(node, keep_ms);
     if (cutoff_ms == 0) /* this node does not trust its time, so any proof may be recent */
         return (struct msg_period){0, UINT64_MAX};
 
-    /* The period ends in the future, because the clock of an earlier leader may have been a little ahead. A proof from
-     * the far future keeps nothing. */
+    /* The period begins just after the cutoff. It ends in the future, because an earlier leader whose clock was ahead
+     * may have dated a proof. But it does end, or a proof with a date that is years ahead would keep its job for
+     * years. */
     return (struct msg_period){cutoff_ms + 1, node_time_ms(node) + keep_ms};
 }
 
@@ -162,8 +165,8 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     if (err == OK && query->kind == MSG_QUERY_PAGE && ret->page.damaged_count > 0)
         damage_found(node, slot);
 
-    /* The replica may have become unreadable during the read. The outcome for the client then differs from err, and
-     * replaces the answer. */
+    /* The client may have to get another error than that of the read, for example because the replica has become
+     * unreadable meanwhile. That error then replaces the answer. */
     struct why client_why = {.err = OK};
     enum err client_err = outcome_for_client(node, slot, err, &client_why);
     if (client_err != err) {

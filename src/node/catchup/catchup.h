@@ -65,8 +65,8 @@ typedef void receiver_removed(struct group *group, enum err err, const char *tex
  * rows, and stores an install marker. Here `marker` is the special one that says "removed", and no rows follow. Calls
  * on_removed afterwards. */
 void receiver_remove(struct group *group, const struct marker *marker, receiver_removed *on_removed);
-/* Drops the committed entries that are queued to be applied, and ends the calls that wait for them. Call it when the
- * replica can apply no more entries. */
+/* Drops the committed entries that are queued to be applied. Redirects the waiting reads, and ends the waiting writes
+ * with an unknown outcome. Call it when the replica can apply no more entries. */
 void receiver_drop_applies_and_calls(struct group *group);
 bool receiver_is_idle(const struct group *group); /* whether no disk work of an install is pending */
 /* Returns how many bytes and rows of the current or last install are written. */

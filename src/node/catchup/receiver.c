@@ -218,8 +218,8 @@ static void sink_op_discard(struct disk_task *task)
     sink_op_free(CONTAINER_OF(task, struct sink_op, task));
 }
 
-/* Creates an op, and adds it to the next disk job. The caller then sets the fields that this kind of op needs.
- * sink_op_done or sink_op_discard frees the op. */
+/* Creates an op, and adds it to the next disk job. The disk thread gets that job only later, so the caller can still
+ * set the fields that this kind of op needs. sink_op_done or sink_op_discard frees the op. */
 static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
 {
     assert(group->state == (kind == SINK_REMOVE ? REPLICA_REMOVING : REPLICA_INSTALLING));
@@ -241,8 +241,8 @@ static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
     return op;
 }
 
-/* Returns how many chunks the slot may have in flight. Only one slot at a time, catchup->extra_credits_holder, gets
- * several: the first one that asks. The other slots still get one, because with none their senders would time out. */
+/* Returns how many chunks the slot may have in flight. The slot takes the extra credits if no other slot holds them.
+ * Otherwise it still gets one credit, because with none its sender would time out. */
 static uint32_t choose_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
@@ -468,10 +468,11 @@ static void receive_rows_chunk(struct group *group, const struct chunk *chunk, n
     if (number < receiver->next_to_receive)
         return; /* a duplicate */
 
-    /* Accept only the next chunk. To limit memory, drop even that one if too many wait for the disk thread. */
+    /* Accept only the next chunk. To limit memory, drop even that one if too many wait for the disk thread; the log
+     * gives the same reason for both cases. */
     if (number > receiver->next_to_receive || receiver->pending_ops > NODE_CATCHUP_CREDITS) {
         drop_chunk(group, chunk, from, "an earlier chunk is missing");
-        return; /* receiver_tick fetches the missing one */
+        return; /* receiver_tick fetches it again */
     }
 
     struct sink_op *op = queue_sink_op(group, SINK_ROWS);
@@ -548,7 +549,8 @@ void receiver_handle_chunk(struct node *node, node_id from, const struct chunk *
 
 /* ---- results of the disk thread -------------------------------------------------------------- */
 
-/* Handles the result of SINK_BEGIN or SINK_RESUME: the marker is stored, so the first chunk can be fetched. */
+/* Handles the result of SINK_BEGIN or SINK_RESUME. On success, the marker is stored and the sink is open, so fetching
+ * begins. On an error, the install is abandoned. */
 static void handle_begin_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -565,8 +567,8 @@ static void handle_begin_result(struct group *group, struct sink_op *op)
     op->cursor = (struct buf)BUF_INIT;
     receiver->last_progress_ms = group->node->now_ms;
 
-    /* `from` is 0 if the core lost its leader right after it accepted the offer. There is then no sender to fetch from,
-     * so wait for the next leader's offer. */
+    /* The sender is 0 if the core lost its leader right after it accepted the offer. There is then nobody to fetch
+     * from, so wait for the next leader's offer. */
     if (receiver->sender == 0) {
         receiver->has_stopped_fetching = true;
         return;
@@ -588,8 +590,9 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
          * repeats it after the rows. */
         receiver->has_end = false;
 
-        /* Expect the failed chunk next, unless later chunks still wait for the disk thread. Nothing is fetched here:
-         * receiver_tick does that when the install has stalled. */
+        /* Go back to expecting the failed chunk. If later chunks still wait for the disk thread, leave that to the last
+         * of them: the sink rejects them as out of order, so they come here too. receiver_tick sends the new FETCH when
+         * it sees no progress. */
         if (receiver->pending_ops == 0)
             receiver->next_to_receive = receiver->next_to_write;
 
@@ -762,8 +765,9 @@ void receiver_queue_final_batch(struct group *group, const struct raft_update *u
      * state of this slot may already be in there, and would overwrite the new one. So add the new one there too. */
     store_put_hard_state(disk_batch(node), group->slot, &hard);
 
-    /* A full install has ended any quarantine, but a delta has not. If there is none now, remove its stored mark. Do so
-     * in both batches, for the same reason as above. */
+    /* The Raft core has already lifted any quarantine if this is a full install, but not if it is a delta. If there is
+     * no quarantine now, delete its stored mark (BYTES_NONE deletes). Again use both batches, because the shared one
+     * may hold an earlier write of the mark. */
     if (!group_is_quarantined(group)) {
         store_put_slot_value(final_batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
         store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
@@ -780,7 +784,7 @@ void receiver_queue_final_batch(struct group *group, const struct raft_update *u
     receiver->has_marker = false;
     replica_enter(group, REPLICA_FINISHING);
     release_extra_credits(group);
-    notifications_installed(group); /* reports the slot's changes again, from the new rows */
+    notifications_installed(group); /* tells waiting readers that anything in the slot may have changed */
 }
 
 void receiver_on_final_batch_written(struct group *group)
@@ -822,7 +826,7 @@ void receiver_tick(struct node *node)
         if (!is_receiving(group))
             continue;
 
-        /* There is nothing to ask for while the install waits for the disk, and not for the sender. */
+        /* While the disk thread still works on the install, a lack of progress does not mean that a chunk is lost. */
         if (receiver->is_finishing || receiver->pending_ops > 0)
             continue;
 
@@ -832,7 +836,8 @@ void receiver_tick(struct node *node)
             continue;
         }
 
-        /* Fetch again from the first chunk that is not written. */
+        /* If the install has stalled, fetch again from the first chunk that is not written. The sender then repeats
+         * everything from there, including its END chunk. */
         bool is_stalled = node->now_ms - receiver->last_progress_ms >= NODE_CATCHUP_REFETCH_MS;
         bool has_just_fetched = node->now_ms - receiver->last_fetch_ms < NODE_CATCHUP_REFETCH_MS;
         if (is_stalled && !has_just_fetched) {

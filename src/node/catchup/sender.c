@@ -174,7 +174,7 @@ static void send_end(struct session *session)
 /* ---- the end of a session -------------------------------------------------------------------- */
 
 /* Ends a session that has failed, and tells the peer and the Raft core. A session that is still taking its snapshot
- * (SESSION_OPENING) ends silently, because neither knows of it yet. */
+ * (SESSION_OPENING) ends silently, because neither knows of it yet. May free the session. */
 static void session_fail(struct session *session, enum err err, const char *text)
 {
     assert(session->state != SESSION_ENDED);
@@ -444,8 +444,8 @@ static void take_snapshot_done(struct node_background_job *job)
     }
 
     session->state = SESSION_OFFERED;
-    node->catchup->on_offer(group, session->peer); /* informs the code that compares replicas */
-    session->heard_ms = node->now_ms;
+    node->catchup->on_offer(group, session->peer); /* makes checks/digest.c ignore the peer's old rows */
+    session->heard_ms = node->now_ms;              /* starts the timeout for the first FETCH */
 
     /* For the log and the metrics, record why a full install was ordered. If sender_order_install was called for this
      * peer, use the reason that it was given. Otherwise the core has ordered it, as happens after a failed delta. */
@@ -484,12 +484,12 @@ static bool peer_is_silent(struct group *group, node_id peer)
     raft_status(group->raft, &status);
     const struct raft_progress_status *progress = group_find_progress(&status, peer);
 
-    /* The connection to the peer has broken. */
     for (uint32_t i = 0; i < group->node->peers_count; i++)
         if (group->node->peers[i].member.id == peer && group->node->peers[i].is_link_broken)
             return true;
 
-    /* The peer has sent no Raft packet for too long. */
+    /* The peer also counts as down if it has left the slot (NULL), if the core considers it inactive, or if it has sent
+     * no Raft packet for too long. */
     if (progress == NULL || !progress->active)
         return true;
     uint64_t silent_ms = progress->silent_ticks * (uint64_t)group->node->options.tick_ms;
@@ -548,7 +548,8 @@ void sender_start_or_queue(struct group *group, const struct raft_need *need)
         return;
     }
 
-    /* Open a session. It begins with a job that takes the snapshot. */
+    /* Open a session; its zeroed state is SESSION_OPENING. A background job takes the snapshot, and take_snapshot_done
+     * then offers the install. */
     struct session *session = alloc_zero(sizeof(*session));
     session->group = group;
     session->peer = need->peer;
@@ -607,7 +608,8 @@ static void read_chunk_run(struct node_background_job *job)
 
 static void start_next_chunk(struct session *session);
 
-/* Called when read_chunk_run has ended. Sends the chunk that it has read, and starts to read the next one. */
+/* Called when read_chunk_run has ended. Sends the chunk that it has read, and then starts to read the next one, or
+ * sends END after the last. A read error fails the session, and a disk failure stops the node. */
 static void read_chunk_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -622,7 +624,7 @@ static void read_chunk_done(struct node_background_job *job)
     }
     if (session->err == ERR_DISK_FAILED) {
         node_fail(node, session->err, session->why.text);
-        return;
+        return; /* sender_free frees the session when the node stops */
     }
 
     /* While the job ran, the peer has asked to continue at another position. So the result of the job is not needed,
@@ -655,7 +657,7 @@ static void read_chunk_done(struct node_background_job *job)
     if (session->has_read_all)
         send_end(session);
     group_mark_stats_stale(session->group);
-    start_next_chunk(session);
+    start_next_chunk(session); /* does nothing after the last chunk */
 }
 
 /* Starts the job that reads the next chunk, after a seek if the peer has asked for one. Does nothing while a job
@@ -679,7 +681,7 @@ static void start_next_chunk(struct session *session)
     bool is_allowed_by_peer = session->next_chunk < session->chunk_limit;
     bool is_within_rate = node->catchup->tokens > 0;
     if (!is_allowed_by_peer || !is_within_rate)
-        return;
+        return; /* the next FETCH or sender_tick tries again */
 
     session->job.run = read_chunk_run;
     session->job.done = read_chunk_done;
@@ -722,8 +724,10 @@ static void session_handle_fetch(struct session *session, const struct chunk_fet
         return;
     }
 
-    /* Seek to the peer's cursor if the session is at the wrong place. After a lost chunk, the seek goes back. It goes
-     * forward if the peer is further than the session, as a peer that resumes from a stored cursor can be. */
+    /* Have start_next_chunk continue at the peer's cursor if the session is at another place. After a lost chunk, that
+     * is a step back. It is a step forward if the peer asks for a later chunk than the session would read next. The
+     * same holds if the session is still at the first row, but the peer has a cursor: an empty cursor means the first
+     * row, so the peer has some rows already. */
     bool is_peer_ahead = fetch->number > session->next_chunk;
     bool peer_resumes_copy = session->next_chunk == 0 && fetch->cursor.len != 0;
     if (is_repeat || is_peer_ahead || peer_resumes_copy) {

@@ -12,8 +12,8 @@
 
 /* The install that this replica is receiving (in REPLICA_INSTALLING), or else the last one that it received. */
 struct receiver {
-    bool is_marker_durable;    /* the install marker is durable: chunks may be fetched */
-    bool has_stopped_fetching; /* the sender ended the session: wait for another offer */
+    bool is_marker_durable;    /* only then may chunks be fetched */
+    bool has_stopped_fetching; /* the install has failed or lost its sender: wait for another offer */
     bool is_finishing;         /* all rows are written, and no more chunks are used. Stays set until the next install */
     bool has_marker;           /* the store has a marker for `install` */
     node_id sender;
@@ -24,12 +24,12 @@ struct receiver {
     struct buf cursor;        /* where chunk next_to_write begins */
     uint64_t rows, bytes;
     uint64_t started_ms, last_fetch_ms;
-    uint64_t last_progress_ms;       /* time of the last progress */
+    uint64_t last_progress_ms;
     uint32_t pending_ops;            /* tasks for the disk thread (struct sink_op) that are queued or running */
     struct store_batch *final_batch; /* owned: the last rows, written before the Raft core's next writes */
     bool has_end;                    /* the sender has sent everything; end is valid */
     struct chunk_end end;
-    uint32_t consecutive_damaged_chunks; /* consecutive chunks that could not be written */
+    uint32_t consecutive_damaged_chunks;
 };
 
 struct slot_catchup {
@@ -56,7 +56,7 @@ struct catchup {
     struct list sessions;                                /* struct session */
     struct waiting_need waiting[NODE_CATCHUP_NEEDS_MAX]; /* oldest first */
     uint32_t waiting_count;
-    bool was_session_freed; /* a session has ended since the last turn */
+    bool was_session_freed; /* since the last call of sender_run */
     uint64_t started_count; /* number of sessions since startup */
     int64_t tokens;         /* token bucket for the rate limit: bytes that may be sent now */
     uint64_t refilled_ms;   /* when tokens was last refilled */

@@ -142,7 +142,8 @@ static void read_rows_dropped(struct node_background_job *job)
 static void answer_call(struct node *node, struct node_call *call, raft_index index, enum node_checked checked,
                         struct hash128 digest, const char *reason)
 {
-    /* The item is shared with other administrative calls, so `applied` and skipped_reason carry index and reason. */
+    /* All administrative calls return their result in a struct node_admin_item. For a check, its field `applied` holds
+     * the log index, and skipped_reason holds the reason. */
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
     struct node_admin_item *item = &call->admin->items[0];
@@ -179,7 +180,8 @@ static const char *find_fault(const struct replica_check *check)
     return NULL;
 }
 
-/* Called on the event loop when read_rows_run has ended. Records its result, and answers the calls that wait for it. */
+/* Called on the event loop when read_rows_run has ended. Records its result, raises an alarm if rows are damaged, and
+ * answers the calls that wait for the result. After a disk failure it only stops the node, which ends the calls. */
 static void read_rows_done(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
@@ -495,8 +497,8 @@ void check_slot(struct group *group, struct node_call *call)
     if (route_to_leader(group, call))
         return;
 
-    /* Propose the CHECK command, and ask all members for their digest at its log position. That position identifies the
-     * check; the id is only a serial number. */
+    /* Propose the CHECK command. Each member takes a snapshot when it applies the command. The command's id is only a
+     * serial number: a check is identified by its log position. */
     struct command command = {.kind = COMMAND_CHECK, .check = {.id = ++node->checks->proposed_count}};
     struct raft_pos pos;
     enum err err = route_propose_own(group, &command, &pos);
@@ -505,6 +507,7 @@ void check_slot(struct group *group, struct node_call *call)
         return;
     }
 
+    /* Ask all members for their digest at that position. on_all_answered compares the digests and ends the call. */
     call->check.index = pos.index;
     call->check.term = pos.term;
     fan_out(group, call, on_all_answered);

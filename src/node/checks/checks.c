@@ -47,9 +47,9 @@ void checks_on_rows_replaced(struct group *group)
     struct slot_checks *checks = checks_of(group);
     checks->damage_check_ms = 0; /* the next damaged row may start a check at once */
 
-    /* The rows have just been replaced by a copy. But a copy does not repair a damaged SST file of RocksDB. On a
-     * node with such a file, the replica would be found wrong again and ask for another copy, without end. So it may
-     * not ask before hide_quarantine_until_ms. */
+    /* A quarantined replica reports its quarantine to the leader, and gets a copy of the rows. But a copy does not
+     * repair a damaged SST file of RocksDB. A node with such a file would be quarantined again, and get one copy after
+     * another. So it does not report its next quarantine for a while. */
     if (group->node->has_damaged_table)
         checks->hide_quarantine_until_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
 

@@ -29,15 +29,16 @@ void checks_end(struct node *node); /* at shutdown: asks running checks to end *
 void checks_on_rows_replaced(struct group *group);
 
 /* ---- digests --------------------------------------------------------------------------------- */
-/* Records the index and digest that this replica has reached by applying entries. */
+/* Records the index and digest that this replica has reached by applying entries. Answers a question of the leader that
+ * has waited for this index. */
 void digest_on_applied(struct group *group, const struct row_applied *state);
 /* Given the log entries [from, to] that are ready to be applied, returns the last one to apply in one batch. The
  * batch ends early at an index whose digest is needed for a comparison, so that digest_on_applied sees it. */
 raft_index digest_choose_batch_end(const struct group *group, raft_index from, raft_index to);
 /* Handles the questions, answers and verdicts in a DIGESTS frame from a peer. */
 void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count);
-/* Notes that an install to the peer has begun, so that the peer's answer to the current digest comparison is
- * ignored. */
+/* Called when the leader has offered an install to the peer. The peer's answer to the current digest comparison is then
+ * ignored, and its catch-up is not counted as one from the log alone. */
 void digest_on_install_offered(struct group *group, node_id peer);
 /* On the leader: returns the last result of comparing the member's digest, and sets *ret_index to its log index. */
 enum node_checked digest_last_result(const struct group *group, node_id peer, raft_index *ret_index);

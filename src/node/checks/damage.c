@@ -57,7 +57,7 @@ static bool transfer_leadership(struct group *group)
         return true;
 
     /* The caller delays its check of the slot while a transfer is in progress. If each failed transfer were retried at
-     * once, the check might never start. So wait NODE_RECHECK_MS between attempts, until next_transfer_ms. */
+     * once, the check might never start. So wait NODE_RECHECK_MS between attempts. */
     if (group->node->now_ms < checks->next_transfer_ms)
         return false;
 
@@ -220,7 +220,7 @@ void damage_stops_apply(struct group *group, const char *text)
      * the damaged row, so the replica then stays in REPLICA_INSTALLING. */
     if (group->state != REPLICA_INSTALLING)
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
-    receiver_drop_applies_and_calls(group); /* drops the entries that wait to be applied */
+    receiver_drop_applies_and_calls(group);
 
     /* If another voter can lead the slot, quarantine this replica. The leader then sends it a full install. */
     if (!group_is_only_voter(group)) {

@@ -43,15 +43,15 @@
 struct member_record {
     node_id peer;
     bool is_voter;
-    bool has_answered;             /* the member has sent a digest in this round */
-    bool is_repair_ordered;        /* the member was quarantined in this round */
-    struct hash128 digest;         /* valid if has_answered */
-    uint32_t silent_rounds;        /* rounds without an answer */
-    enum node_checked last_result; /* the member's last result */
-    raft_index index;              /* log index of the last answer */
-    bool was_behind;               /* the member was down or far behind, and has not caught up yet */
-    bool had_install;              /* an install is part of the member's current catch-up */
-    bool is_being_replaced;        /* an install began in this round, so an answer may describe the old rows */
+    bool has_answered;      /* the member has sent a digest in this round */
+    bool is_repair_ordered; /* the member was quarantined in this round */
+    struct hash128 digest;  /* valid if has_answered */
+    uint32_t silent_rounds; /* rounds without an answer */
+    enum node_checked last_result;
+    raft_index index;       /* log index of the last answer */
+    bool was_behind;        /* the member was down or far behind, and has not caught up yet */
+    bool had_install;       /* an install is part of the member's current catch-up */
+    bool is_being_replaced; /* an install began in this round, so an answer may describe the old rows */
 };
 
 /* The last states (log index and digest) that this replica has reached by applying entries. */
@@ -73,7 +73,7 @@ struct comparison {
     raft_term term;                  /* of this round */
     struct member_record records[RAFT_MEMBERS_MAX * 2];
     uint32_t records_count;
-    bool self_is_voter;                 /* whether this replica is a voter */
+    bool self_is_voter;
     enum node_checked self_last_result; /* this replica's last result, at self_index */
     raft_index self_index;
     bool has_quarantined_self; /* the leader found itself in the minority in this round */
@@ -157,8 +157,8 @@ void digest_on_applied(struct group *group, const struct row_applied *state)
     if (state->index % NODE_DIGEST_STRIDE == 0)
         ring_add(&comparison->strides, state);
 
-    /* The leader may have asked about an index that was not applied yet (pending.index; 0: it has not). Answer once
-     * that index is reached. */
+    /* The leader may have asked about an index before this replica had applied it. Answer once that index is reached.
+     * An index of 0 means that no question waits. */
     struct wire_digest deferred_question = comparison->deferred_question;
     if (deferred_question.index != 0 && state->index >= deferred_question.index) {
         comparison->deferred_question.index = 0;
@@ -227,8 +227,9 @@ static void count_catchup_by_log(struct group *group, struct member_record *memb
     if (misses_entries || lag > node->options.replica_lag_threshold)
         member->was_behind = true;
 
-    /* had_install is set whenever the leader begins an install for the member. If the member was not behind, the
-     * install was a repair. Clear the flag, so that the repair is not taken for a part of the next catch-up. */
+    /* digest_on_install_offered sets had_install for every install, also for one that repairs wrong rows of a member
+     * that is not behind. Clear the flag in that case. Otherwise the member's next catch-up would seem to have needed
+     * an install, and would not be counted. */
     if (!member->was_behind && lag == 0)
         member->had_install = false;
 
@@ -264,7 +265,7 @@ static void reset_records(struct group *group, const struct raft_status *status)
         /* The last result expires if the member is down, receives an install, or has not answered for several
          * rounds. */
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
-        record->silent_rounds++;
+        record->silent_rounds++; /* an answer in this round resets it to 0 */
         if (record->silent_rounds > NODE_DIGEST_ROUNDS || is_away)
             record->last_result = NODE_UNCHECKED;
     }
@@ -352,7 +353,7 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
         group->is_undecided = false;
     }
 
-    /* End the previous round, and begin the next one. */
+    /* Evaluate the answers of the previous round, before reset_records clears them for the new one. */
     mark_undecided_if_split(group);
     reset_records(group, &status);
     comparison->term = status.term;
@@ -378,7 +379,7 @@ void digest_each_second(struct node *node)
     struct wire_digest *digests = arena_alloc(&node->scratch, slots_count * sizeof(*digests));
     uint32_t count = 0;
 
-    /* Only slots_count slots begin a round in each second, so they take turns. next_digest_slot is the next one. */
+    /* Only slots_count slots begin a round in each second, so they take turns. */
     for (uint32_t i = 0; i < slots_count && !node->is_failed; i++) {
         struct group *group = &node->groups[checks->next_digest_slot];
         checks->next_digest_slot = (checks->next_digest_slot + 1) % node->groups_count;
@@ -387,7 +388,8 @@ void digest_each_second(struct node *node)
         group_mark_stats_stale(group);
     }
 
-    /* Every other node gets all questions, in one frame. */
+    /* Every other node gets all questions, in one frame. Answers from nodes that are not members of a slot are ignored
+     * later. */
     for (uint32_t p = 0; p < node->peers_count && count > 0; p++)
         if (node->peers[p].member.id != node->options.id)
             send_digests(node, node->peers[p].member.id, digests, count);
@@ -396,7 +398,7 @@ void digest_each_second(struct node *node)
 /* ---- the leader compares --------------------------------------------------------------------- */
 
 /* Tells another member that its digest at `index` is wrong, so that it quarantines itself, and orders a full install
- * for it. `right_digest` is the correct digest. */
+ * for it. */
 static void quarantine_member(struct group *group, struct member_record *record, raft_index index,
                               struct hash128 right_digest)
 {
@@ -467,8 +469,9 @@ void digest_quarantine_damaged(struct group *group, const char *detail)
 
 void digest_quarantine_member(struct group *group, node_id member, raft_index index, struct hash128 right_digest)
 {
-    /* A node that has just become leader has no record of the member yet. Beginning a round creates the records; its
-     * question is not sent. */
+    /* quarantine_member needs the leader's record of the member, and a new leader has no records yet. begin_round is
+     * called only because it creates them, so its question is not sent. The leader has no record of itself, and needs
+     * none. */
     struct member_record *record = find_record(comparison_of(group), member);
     struct wire_digest unused;
     if (record == NULL && begin_round(group, &unused))
@@ -491,7 +494,8 @@ static void judge_round(struct group *group)
 
     group->is_undecided = false;
 
-    /* The leader itself is wrong. The next leader orders its install. */
+    /* The leader itself is wrong, so it cannot repair anyone. It quarantines itself, once per round, and leaves all
+     * repairs to the next leader. */
     if (!hash128_is_equal(comparison->leader_state.digest, right_digest)) {
         if (!comparison->has_quarantined_self) {
             comparison->has_quarantined_self = true;
@@ -531,6 +535,7 @@ static bool repair_if_quarantined(struct group *group, struct member_record *rec
     if (!hash128_is_equal(received->digest, inverse_of(leader_state->digest)))
         return false;
 
+    /* has_answered stays false, because the inverted digest must not count in the search for a majority. */
     STAT_ADD(group->node, digests_different_total, 1);
     record->index = received->index;
     record->silent_rounds = 0;
@@ -550,8 +555,8 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     if (!still_leads || received->index != comparison->leader_state.index)
         return; /* it answers an earlier comparison */
 
-    /* `answer` is the leader's record of the sender, or NULL if the sender is no member. Only a member's first answer
-     * counts. If an install for the member began in this round, its digest may still be that of the old rows. */
+    /* Ignore a sender that is no member (it has no record), and a member's second answer. Also ignore the answer if an
+     * install for the member began in this round, because the digest may still be that of the old rows. */
     if (record == NULL || record->has_answered || record->is_being_replaced)
         return;
 
@@ -608,8 +613,8 @@ static void receive_question(struct group *group, node_id from, const struct wir
     struct comparison *comparison = comparison_of(group);
 
     /* A quarantined replica normally says so in its answer, and the leader then sends it a full install. But no install
-     * repairs a damaged RocksDB file (has_damaged_table), so a node with such a file would get installs without pause.
-     * After each install, it therefore hides a new quarantine until hide_quarantine_until_ms. */
+     * repairs a damaged RocksDB file, so a node with such a file would get installs without pause. It therefore hides a
+     * new quarantine for a while after each install. */
     bool hides_quarantine = group->is_diverged && group->node->has_damaged_table &&
                             group->node->now_ms < checks_of(group)->hide_quarantine_until_ms;
 

@@ -13,9 +13,9 @@ struct slot_checks {
     struct replica_check *check;   /* owned, check_slot.c; NULL: not needed yet */
     /* earliest time at which a leader with a damaged row tries again to transfer its leadership (damage.c) */
     uint64_t next_transfer_ms;
-    bool has_reported_lost_log; /* the alarm about a lost log was raised since startup */
-    uint64_t damage_check_ms;   /* start of the last check caused by a damaged row; 0: none since the last install */
-    uint64_t recheck_delay_ms;  /* minimum time from damage_check_ms to the next such check */
+    bool has_reported_lost_log;        /* the alarm about a lost log was raised since startup */
+    uint64_t damage_check_ms;          /* when a damaged row last started a check; 0: not since the last install */
+    uint64_t recheck_delay_ms;         /* minimum time between two such checks */
     uint64_t hide_quarantine_until_ms; /* with a damaged SST file: the replica asks for no full copy before this time */
     struct owed repair;                /* since when the replica has needed a repair, for the metrics */
 };
@@ -51,9 +51,9 @@ void digest_each_second(struct node *node);
 /* Discards the replica's recorded digests and the leader's open question, because the slot's rows have been
  * replaced. */
 void digest_discard_states(struct group *group);
-/* Quarantines a member that a check has found wrong, so that it gets a full install. `right` is the majority's
+/* Quarantines a member that a check has found wrong, so that it gets a full install. right_digest is the majority's
  * digest at `index`. */
-void digest_quarantine_member(struct group *group, node_id member, raft_index index, struct hash128 right);
+void digest_quarantine_member(struct group *group, node_id member, raft_index index, struct hash128 right_digest);
 /* Quarantines this replica because some of its rows are damaged. */
 void digest_quarantine_damaged(struct group *group, const char *detail);
 
