@@ -434,7 +434,7 @@ static void finish_stop_check(struct request *req)
 
     /* A new leader needs time to hear from its replicas. So while the result is unknown, repeat the check for a moment
      * before refusing. */
-    if (walk->is_refusal_uncertain && request_wait_seen(req, repeat_stop_check))
+    if (walk->is_refusal_uncertain && request_poll_again(req, repeat_stop_check))
         return;
     reply_problem(req, walk->refusal.err, &walk->refusal);
 }
@@ -520,7 +520,7 @@ static void on_leader_transferred(struct request *req)
      * it. The wait runs this function again after a short delay. After two seconds it gives up, and the reply is sent
      * anyway. */
     bool is_behind = copy_local_view_if_slot_exists(req, req->slot, slot) && slot->leader != req->call.leader;
-    if (is_behind && request_wait_seen(req, on_leader_transferred))
+    if (is_behind && request_poll_again(req, on_leader_transferred))
         return;
 
     reply_json_take(req, 200, JTREE_OBJECT({"slot", jtree_u64(req->slot)}, {"leader", jtree_u64(req->call.leader)}));

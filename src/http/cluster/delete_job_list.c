@@ -17,7 +17,7 @@
  * - A scan (slot_scan.h) sends a query to each of several slots.
  *
  * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node) and
- * names the next handler. Setting req->timed_from_ms restarts the request's timeout. */
+ * names the next handler. Setting req->timeout_start_ms restarts the request's timeout. */
 #include <stdlib.h>
 
 #include "http/cluster/delete_job_parts.h"
@@ -239,7 +239,7 @@ static void on_candidates_found(struct request *req)
     listing->reading.ids = listing->ids;
     listing->reading.ids_count = listing->candidates_count;
 
-    req->timed_from_ms = clock_mono_ms();
+    req->timeout_start_ms = clock_mono_ms();
     job_parts_read(req, on_parts_read);
 }
 
@@ -258,12 +258,12 @@ static void begin_round(struct request *req)
     const struct slot_scan scan = {.end_slot = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
                                    .consistency = NODE_LINEARIZABLE,
                                    .items_left = 1, /* never lowered, so the scan visits all its slots */
-                                   .ask = build_candidates_query,
+                                   .build_query = build_candidates_query,
                                    .visit = add_slot_candidates,
                                    .finish = on_candidates_found,
-                                   .takes_errors = true,
+                                   .visits_failed_slots = true,
                                    .is_unbounded = true};
-    req->timed_from_ms = clock_mono_ms();
+    req->timeout_start_ms = clock_mono_ms();
     slot_scan_restart(req, &listing->reading.scan, scan);
 }
 

@@ -174,10 +174,10 @@ void job_parts_read(struct request *req, request_handler *next)
     const struct slot_scan scan = {.end_slot = node_slot_count(http_node(req->http)),
                                    .consistency = NODE_LINEARIZABLE,
                                    .items_left = 1, /* a scan ends early if this falls to 0; here it never does */
-                                   .ask = build_parts_query,
+                                   .build_query = build_parts_query,
                                    .visit = add_slot_parts,
                                    .finish = next,
-                                   .takes_errors = true};
+                                   .visits_failed_slots = true};
     slot_scan_restart(req, &reading->scan, scan);
 }
 

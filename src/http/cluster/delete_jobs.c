@@ -10,7 +10,7 @@
  * legal hold has kept some of its messages.
  *
  * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
- * and names the next handler. Setting req->timed_from_ms restarts the request's timeout. To show a job, the handlers
+ * and names the next handler. Setting req->timeout_start_ms restarts the request's timeout. To show a job, the handlers
  * run in this order: on_job_read, on_consumers_read, on_replicas_answered if there are open parts, and
  * reply_with_job. */
 #include "http/cluster/delete_jobs.h"
@@ -59,7 +59,7 @@ static void on_spread_recorded(struct request *req)
 /* Sends a command to slot 0, with a full request timeout of its own. */
 static void send_to_slot_0(struct request *req, const struct command *command, request_handler *next)
 {
-    req->timed_from_ms = clock_mono_ms();
+    req->timeout_start_ms = clock_mono_ms();
     request_prepare_command(req, &req->call, /* slot */ 0, command_encode(command));
     request_wait_calls(req, &req->call, 1, next);
 }
@@ -421,7 +421,7 @@ static void read_again(struct request *req)
 {
     struct job_request *job = req->state;
     job->open_parts_count = 0; /* the read collects them again */
-    req->timed_from_ms = clock_mono_ms();
+    req->timeout_start_ms = clock_mono_ms();
     job_parts_read(req, on_job_read);
 }
 
@@ -485,7 +485,7 @@ static void on_consumers_read(struct request *req)
 {
     struct job_request *job = req->state;
     uint64_t now_ms = clock_mono_ms();
-    req->timed_from_ms = now_ms; /* the calls below get a full timeout, however long the reads took */
+    req->timeout_start_ms = now_ms; /* the calls below get a full timeout, however long the reads took */
 
     struct why why = {.err = OK};
     /* Find out which consumers have confirmed the job. That fails if they could not be read. A certificate must list

@@ -15,7 +15,7 @@ static void reply_when_stored(struct request *req, enum node_backup_kind kind, v
 {
     if (node_last_backup_ms(http_node(req->http), kind) >= req->number) {
         reply_send(req, 204, MEDIA_NONE);
-    } else if (!request_wait_seen(req, again)) {
+    } else if (!request_poll_again(req, again)) {
         struct why why;
         why_set(&why, ERR_BUSY, "the time of the backup is not stored yet: retry");
         reply_problem(req, why.err, &why);

@@ -90,7 +90,7 @@ static void on_change_answered(struct request *req)
     struct node_cluster *cluster = req->state;
     node_get_cluster(http_node(req->http), cluster);
     bool is_behind = req->call.err == OK && cluster->revision < node_operations_answered_revision(req);
-    if (is_behind && request_wait_seen(req, on_change_answered))
+    if (is_behind && request_poll_again(req, on_change_answered))
         return;
     reply_with_placement(req, 202);
 }

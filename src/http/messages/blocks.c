@@ -2,7 +2,7 @@
 /* Lists and removes blocks, which keep a user from sending. A delete job with `block` sets one (selected.c).
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. Each slot stores a block for itself, so the list
- * merges the users of all slots. A slot scan (slot_scan.h) goes through the slots in order: its callback `ask` sets
+ * merges the users of all slots. A slot scan (slot_scan.h) goes through the slots in order: its callback `build_query` sets
  * a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at the end. The scope of a cursor is
  * a hash that ties it to one list. */
 #include <stdlib.h>
@@ -89,7 +89,7 @@ static void reply_blocks(struct request *req)
     }
     buf_put_u8(&req->out, ']');
 
-    page->scan.more = page->has_next_page; /* the cursor is sent only if this is set */
+    page->scan.has_more_items = page->has_next_page; /* the cursor is sent only if this is set */
     slot_scan_reply(req, &page->scan, &next);
 }
 
@@ -128,7 +128,7 @@ void blocks_run(struct request *req)
     page->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                     .consistency = NODE_LINEARIZABLE,
                                     .items_left = 1,
-                                    .ask = ask_blocks,
+                                    .build_query = ask_blocks,
                                     .visit = merge_slot_blocks,
                                     .finish = reply_blocks};
     slot_scan_start(req);

@@ -3,7 +3,7 @@
  * merged from all slots and sorted by name, or with order=recent by the time of their last message.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
- * in order: its callback `ask` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
+ * in order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
  * the end. The scope of a cursor is a hash that ties it to one list. A channel is held while a legal hold forbids
  * deletes and edits in it.
  *
@@ -313,7 +313,7 @@ static bool should_trim(const struct channels_state *state)
 }
 
 /* Adds the channels that the current slot has returned (`found`) to the candidates. Then decides whether the scan reads
- * another piece of this slot (scan->more), or goes on to the next slot. */
+ * another piece of this slot (scan->has_more_items), or goes on to the next slot. */
 static void add_piece_and_advance(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
@@ -325,21 +325,21 @@ static void add_piece_and_advance(struct request *req, struct channels_state *st
 
     /* Normally a slot is read to its end. But a slot returns its channels by name. So in a list by name, if the last
      * channel of this piece is already beyond the page, the rest of the slot is too. */
-    scan->more = found->more && last.channel.id.len > 0; /* an empty piece has no channel to continue after */
-    if (scan->more && !state->is_by_time && is_beyond_page(state, &last))
-        scan->more = false;
+    scan->has_more_items = found->more && last.channel.id.len > 0; /* an empty piece has no channel to continue after */
+    if (scan->has_more_items && !state->is_by_time && is_beyond_page(state, &last))
+        scan->has_more_items = false;
 
     /* With include_empty=false, a slot could return any number of empty channels without filling the page. To keep the
      * request short, give up after empty_skipped_max of them. The last channel read becomes the horizon: the page must
      * end there. This can only move an existing horizon back, because `last` is not beyond the page. A list by time
      * cannot give up, because any unread channel may sort first. */
-    if (scan->more && !state->is_by_time && state->empty_skipped_count >= state->empty_skipped_max) {
+    if (scan->has_more_items && !state->is_by_time && state->empty_skipped_count >= state->empty_skipped_max) {
         copy_rank(&state->horizon, last);
-        scan->more = false;
+        scan->has_more_items = false;
     }
 
     /* Note where this slot continues, or reset the state for the next slot. */
-    if (scan->more) {
+    if (scan->has_more_items) {
         copy_rank(&state->last_read, last);
     } else {
         state->last_read.rank = (struct rank){0};
@@ -395,7 +395,7 @@ static void send_page(struct request *req, struct channels_state *state)
         next.name = state->horizon.rank.channel.id;
     }
 
-    state->scan.more = is_full || has_rank(&state->horizon); /* tells the client that another page follows */
+    state->scan.has_more_items = is_full || has_rank(&state->horizon); /* tells the client that another page follows */
     slot_scan_reply(req, &state->scan, &next);
     arena_done(request_scratch(req)); /* frees the candidates */
 }
@@ -452,7 +452,7 @@ static void write_first_messages(struct request *req)
     }
 
     /* Each round of reads gets the full request timeout. */
-    req->timed_from_ms = clock_mono_ms();
+    req->timeout_start_ms = clock_mono_ms();
     read_first_messages(req, state);
 }
 
@@ -608,7 +608,7 @@ void channels_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct channels_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->scan.ask = ask_channels;
+    state->scan.build_query = ask_channels;
     state->scan.visit = visit_slot_channels;
     state->scan.finish = finish_list;
     enum err err = read_list_parameters(req, state, &why);

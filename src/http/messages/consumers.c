@@ -11,7 +11,7 @@
  * index for each slot, and says how far a reader has come. A consumer confirms deletes by storing a cursor that is
  * past them. Its lag is the age of the oldest delete that it has not confirmed. The origin of a cursor says where
  * its feed began. The field `stated` has a consumer as a request states it: name, owner, filter and cursor. A slot
- * scan (slot_scan.h) goes through the slots in order: its callback `ask` sets a slot's query, `visit` takes the
+ * scan (slot_scan.h) goes through the slots in order: its callback `build_query` sets a slot's query, `visit` takes the
  * answer of scan->slot, and `finish` runs at the end. */
 #include "http/messages/handlers.h"
 #include "http/request/access.h"
@@ -152,7 +152,7 @@ static void read_lags(struct request *req, struct consumers_request *state, requ
     state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
                                      .items_left = 1, /* never decreases, so every slot is visited */
-                                     .ask = ask_for_lags,
+                                     .build_query = ask_for_lags,
                                      .visit = merge_lags_and_check_cursor,
                                      .finish = finish};
     slot_scan_start(req);

@@ -11,7 +11,7 @@
  *
  * The status of a delete is found in rounds: a round reads the record and the proof, then the consumers, and then
  * asks the replicas. If the client waits for a state, rounds repeat. The lists use a slot scan (slot_scan.h), which
- * goes through the slots in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot
+ * goes through the slots in order: its callback `build_query` sets a slot's query, `visit` takes the answer of slot
  * scan->slot, and `finish` runs at the end. The scope of a cursor is a hash that ties it to one list. */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -250,7 +250,7 @@ static void on_consumers_read(struct request *req)
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
-        req->timed_from_ms = clock_mono_ms(); /* restarts the request's timeout, which a wait may exceed */
+        req->timeout_start_ms = clock_mono_ms(); /* restarts the request's timeout, which a wait may exceed */
         request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
         req->call.replicas.delete_index = state->log_index;
         request_wait_calls(req, &req->call, 1, on_replicas_answered);
@@ -286,8 +286,8 @@ static void on_record_read(struct request *req)
 static void read_record(struct request *req)
 {
     const struct status_state *state = req->state;
-    req->timed_from_ms = clock_mono_ms(); /* the wait may be longer than a request's timeout */
-    req->queries_count = 0;               /* drops the query of the last round */
+    req->timeout_start_ms = clock_mono_ms(); /* the wait may be longer than a request's timeout */
+    req->queries_count = 0;                  /* drops the query of the last round */
     request_ask(req, MSG_QUERY_DELETE)->number = state->log_index;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, on_record_read);
@@ -513,7 +513,7 @@ static enum err write_slot_records(struct request *req, struct slot_scan *scan, 
     /* A floor and an applied index belong to one slot's log, so the reply has them only if it lists a single slot. */
     state->floor = found.floor;
     state->query.since_index = found.more ? found.next_index : 0; /* 0: start of the next slot */
-    scan->more = found.more;
+    scan->has_more_items = found.more;
     if (state->is_one_slot)
         reply_set_applied_header(req, found.applied_index);
     return OK;
@@ -655,7 +655,7 @@ static void start_list(struct request *req, bool is_channel_in_path)
 {
     struct why why = {.err = OK};
     struct list_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->scan.ask = ask_records;
+    state->scan.build_query = ask_records;
     state->scan.visit = write_slot_records;
     state->scan.finish = finish_list;
     state->is_one_channel = is_channel_in_path;

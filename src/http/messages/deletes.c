@@ -244,7 +244,7 @@ static void write_ids_of_parts(struct request *req, const struct delete_parts *p
 {
     jwrite_key(&req->out, "delete_ids");
     buf_put_u8(&req->out, '[');
-    for (uint32_t i = 0; i < parts->count; i++)
+    for (uint32_t i = 0; i < parts->log_indexes_count; i++)
         buf_printf(&req->out, "%s\"%u-%" PRIu64 "\"", i == 0 ? "" : ",", req->slot, parts->log_indexes[i]);
     buf_put_u8(&req->out, ']');
 }
@@ -306,7 +306,7 @@ static void reply_unfinished(struct request *req, const struct delete_state *sta
 
     reply_problem_begin(req, req->call.err, is_broken ? &req->call.why : &why);
     jwrite_member_u64(&req->out, "slot", req->slot);
-    delete_reply_write_ranges(&req->out, "ranges", state->parts.left, state->parts.left_count);
+    delete_reply_write_ranges(&req->out, "ranges", state->parts.remaining, state->parts.remaining_count);
     reply_problem_end(req);
 }
 
@@ -320,7 +320,7 @@ static void reply_refusal(struct request *req, enum err err, struct why *why, co
         delete_parts_held_begin(req, &state->parts, result->hold);
         /* If the hold was set between two parts, list what remains undeleted. */
         if (state->parts.deleted_count > 0)
-            delete_reply_write_ranges(&req->out, "ranges", state->parts.left, state->parts.left_count);
+            delete_reply_write_ranges(&req->out, "ranges", state->parts.remaining, state->parts.remaining_count);
         reply_problem_end(req);
         return;
     }
@@ -345,7 +345,7 @@ static void reply_after_commands(struct request *req)
     /* Messages may be deleted despite an error: the failed part may have been applied after all, as after a timeout or
      * an internal error (ERR_KIND_BROKEN), or earlier parts were. The client must then learn what remains. */
     bool is_outcome_unknown = kind == ERR_KIND_UNKNOWN || kind == ERR_KIND_BROKEN;
-    bool is_partly_applied = req->call.err != OK && state->parts.count > 0;
+    bool is_partly_applied = req->call.err != OK && state->parts.log_indexes_count > 0;
     if (is_outcome_unknown || is_partly_applied) {
         reply_unfinished(req, state);
         return;

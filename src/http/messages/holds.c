@@ -8,7 +8,7 @@
  * and then runs its handler update.decide. After a change, update.done runs when all slots have the copy.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
- * in order: its callback `ask` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
+ * in order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
  * the end. A dry run reports what a request would do, and changes nothing. */
 #include <string.h>
 
@@ -143,10 +143,10 @@ static void read_revisions(struct request *req)
 
     start_scan(req, (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                        .items_left = 1, /* never decreases, so every slot is visited */
-                                       .ask = ask_revision,
+                                       .build_query = ask_revision,
                                        .visit = track_oldest_revision,
                                        .finish = reply_list,
-                                       .takes_errors = true});
+                                       .visits_failed_slots = true});
 }
 
 /* Handles GET /v1/admin/holds. */
@@ -191,7 +191,7 @@ static void add_covered_channels(struct holds_state *state, const struct msg_cha
 
     /* If the slot has more channels, the scan asks it again, for those after this page's last one. That channel's id is
      * copied, because the caller frees the page. */
-    state->update.scan.more = found->more;
+    state->update.scan.has_more_items = found->more;
     state->last_read = (struct channel){0};
     if (found->more) {
         struct channel last = found->channels[found->count - 1].channel;
@@ -231,7 +231,7 @@ static void count_covered(struct request *req)
 {
     start_scan(req, (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                        .items_left = HTTP_PIECE_ITEMS, /* channels in one query; never decreases */
-                                       .ask = ask_channels,
+                                       .build_query = ask_channels,
                                        .visit = count_slot_channels,
                                        .finish = reply_covered_counts,
                                        .is_unbounded = true});

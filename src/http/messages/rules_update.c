@@ -5,7 +5,7 @@
  * revision rises with each change. A proposal is the command that asks slot 0 to store the next revision. The
  * request's state begins with a struct rules_update, whose handler `decide` runs after each read of the rules, and
  * `done` when all slots have a change. A dry run counts what a change would delete, with a slot scan (slot_scan.h):
- * its callback `ask` sets a slot's query, and `visit` takes the answer of scan->slot. */
+ * its callback `build_query` sets a slot's query, and `visit` takes the answer of scan->slot. */
 #include "http/messages/rules_update.h"
 
 #include <string.h>
@@ -130,8 +130,8 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
         struct channel next = answer.rules.next;
         update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
         update->counted.ttl_place = answer.rules.ttl_place;
-        scan->more = next.id.len > 0;
-        if (scan->more)
+        scan->has_more_items = next.id.len > 0;
+        if (scan->has_more_items)
             memcpy(update->next_id, next.id.data, next.id.len);
     }
     arena_done(&arena);
@@ -145,7 +145,7 @@ void rules_update_dry_run(struct request *req, const struct msg_rules_query *que
     update->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                       .consistency = NODE_LINEARIZABLE,
                                       .items_left = 1, /* never decreases, so every slot is visited */
-                                      .ask = ask_count,
+                                      .build_query = ask_count,
                                       .visit = add_count,
                                       .finish = next,
                                       .is_unbounded = true};

@@ -6,7 +6,7 @@
  * any node can report the job (http/cluster/delete_jobs.c).
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
- * in order: its callback `ask` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
+ * in order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
  * the end. A channel is held while a legal hold forbids deletes and edits in it. A blocked user cannot send. An
  * erasure is a job that also removes the messages' bytes from the files at once. The salt is a random secret with
  * which the selector's names are hashed, so that the cluster can drop the names while the client can still show what
@@ -93,7 +93,7 @@ static enum err take_counts(struct request *req, struct slot_scan *scan, struct 
         state->is_blocked |= found->is_blocked;
 
         /* If the slot has more, the scan asks it again. Move the query past the channels of this answer. */
-        scan->more = found->more;
+        scan->has_more_items = found->more;
         selection_walk_pass(&state->walk, found);
     }
     arena_done(&arena);
@@ -147,7 +147,7 @@ static void prepare_count(struct request *req, struct count_state *state, const 
     state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
                                      .items_left = 1, /* never decreases, so every slot is visited */
-                                     .ask = ask_counts,
+                                     .build_query = ask_counts,
                                      .visit = take_counts,
                                      .finish = reply_counts,
                                      .is_unbounded = true};
@@ -290,7 +290,7 @@ static void set_job_id(struct request *req, const char *salt, struct command *co
 static void begin_in_slots(struct request *req)
 {
     struct deletion *deletion = req->state;
-    req->timed_from_ms = clock_mono_ms(); /* counting must not use up the request's timeout */
+    req->timeout_start_ms = clock_mono_ms(); /* counting must not use up the request's timeout */
     delete_jobs_begin(req, &deletion->command, /* may_be_retry */ deletion->has_client_salt, reply_job_begun);
 }
 
@@ -337,7 +337,7 @@ static enum err take_counts_or_give_up(struct request *req, struct slot_scan *sc
     if (!deletion->is_counted) {
         /* A scan stops early when its page of results is full. Pretend that it is: no room, but more items. */
         scan->items_left = 0;
-        scan->more = true;
+        scan->has_more_items = true;
     }
     return OK;
 }
@@ -349,7 +349,7 @@ static void count_and_begin(struct request *req, struct deletion *deletion)
     prepare_count(req, &deletion->count, &deletion->command.delete_job.selection);
     deletion->count.scan.visit = take_counts_or_give_up;
     deletion->count.scan.finish = begin_job;
-    deletion->count.scan.takes_errors = true; /* a slot that fails must not end the request */
+    deletion->count.scan.visits_failed_slots = true; /* a slot that fails must not end the request */
     deletion->count_until_ms = clock_mono_ms() + COUNT_MAX_MS;
     slot_scan_start(req);
 }

@@ -46,7 +46,7 @@ static void start_confirming(struct request *req, struct selected_export *export
     if (count > HTTP_LIST_SLOTS_AT_ONCE)
         count = HTTP_LIST_SLOTS_AT_ONCE;
 
-    req->timed_from_ms = clock_mono_ms(); /* restarts the request's timeout */
+    req->timeout_start_ms = clock_mono_ms(); /* restarts the request's timeout */
     for (uint32_t i = 0; i < count; i++)
         request_prepare_read(req, &export->calls[i], export->slot + i, NODE_LINEARIZABLE);
 
@@ -124,9 +124,9 @@ static enum err export_next_messages(struct request *req, struct selected_export
     selection_walk_pass(&export->walk, found);
     if (!found->more) {
         export->slot++;
-        /* by_call was set if this node could not read the finished slot from its own store. It may be able to read the
+        /* needs_read_call was set if this node could not read the finished slot from its own store. It may be able to read the
          * next one, so try that first. */
-        slot_reader->by_call = false;
+        slot_reader->needs_read_call = false;
     }
     return OK;
 }
@@ -226,8 +226,8 @@ static void start_export(struct request *req, const struct selection *selection)
     struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->slots_count = node_slot_count(http_node(req->http));
     export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
-    export->slot_reader.may_forward = true; /* another node reads a slot that this one cannot read */
-    export->slot_reader.confirms = true;    /* that node must confirm the slot too */
+    export->slot_reader.may_forward = true;     /* another node reads a slot that this one cannot read */
+    export->slot_reader.is_linearizable = true; /* that node must confirm the slot too */
 
     export->walk.query.selection = *selection;
     export->walk.query.wants = MSG_SELECTED_MESSAGES;

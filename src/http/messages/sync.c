@@ -473,7 +473,7 @@ static bool start_reads(struct request *req, struct sync *sync, bool is_first)
 {
     uint32_t count = 0;
     if (!is_first) /* restart the request timeout, which the wait may have used up */
-        req->timed_from_ms = clock_mono_ms();
+        req->timeout_start_ms = clock_mono_ms();
 
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct synced_slot *group = &sync->groups[i];

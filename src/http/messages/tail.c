@@ -130,7 +130,7 @@ static void write_head_event(struct request *req, const struct tail_stream *tail
 
     /* has_leader tells the client whether the channel's Raft log has a leader; without one, no new messages can come.
      * If the stream reads through another node, this node may not know the leader, and so reports true. */
-    bool is_served_remotely = tail->source.by_call;
+    bool is_served_remotely = tail->source.needs_read_call;
     jwrite_member_bool(out, "has_leader", is_served_remotely || !node_lacks_leader(http_node(req->http), req->slot));
     buf_put_u8(out, '}');
     event_end(req);

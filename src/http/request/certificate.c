@@ -127,7 +127,7 @@ static void nodes_answered(struct request *req)
 static void ask_nodes(struct request *req)
 {
     struct issuing *issuing = req->state;
-    req->timed_from_ms = clock_mono_ms(); /* each attempt gets its own time limit */
+    req->timeout_start_ms = clock_mono_ms(); /* each attempt gets its own time limit */
 
     for (uint32_t i = 0; i < issuing->cluster.peers_count; i++) {
         struct node_call *call = &issuing->calls[i];
@@ -136,7 +136,7 @@ static void ask_nodes(struct request *req)
         request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
         call->job.node = issuing->cluster.peers[i].id;
         call->command = node_job_ask_encode(NODE_JOB_ASK_ATTEST, req->name);
-        call->deadline_ms = req->timed_from_ms + ANSWER_MS;
+        call->deadline_ms = req->timeout_start_ms + ANSWER_MS;
     }
     request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, nodes_answered);
 }

@@ -25,21 +25,21 @@ static void send_part(struct request *req);
 /* Removes the seqs up to through_seq from the ranges that are left to delete. */
 static void drop_ranges_through(struct delete_parts *parts, uint64_t through_seq)
 {
-    while (parts->left_count > 0 && parts->left->end <= through_seq) {
-        parts->left++;
-        parts->left_count--;
+    while (parts->remaining_count > 0 && parts->remaining->end <= through_seq) {
+        parts->remaining++;
+        parts->remaining_count--;
     }
-    if (parts->left_count > 0 && parts->left->start <= through_seq)
-        parts->left->start = through_seq + 1;
+    if (parts->remaining_count > 0 && parts->remaining->start <= through_seq)
+        parts->remaining->start = through_seq + 1;
 }
 
 /* Appends log_index to parts->log_indexes. Memory in an arena cannot grow, so the array is copied. */
 static void add_log_index(struct request *req, struct delete_parts *parts, uint64_t log_index)
 {
-    uint64_t *indexes = arena_alloc(&req->arena, (parts->count + 1) * sizeof(*indexes));
-    if (parts->count > 0)
-        memcpy(indexes, parts->log_indexes, parts->count * sizeof(*indexes));
-    indexes[parts->count++] = log_index;
+    uint64_t *indexes = arena_alloc(&req->arena, (parts->log_indexes_count + 1) * sizeof(*indexes));
+    if (parts->log_indexes_count > 0)
+        memcpy(indexes, parts->log_indexes, parts->log_indexes_count * sizeof(*indexes));
+    indexes[parts->log_indexes_count++] = log_index;
     parts->log_indexes = indexes;
 }
 
@@ -66,7 +66,8 @@ static void part_done(struct request *req)
 
     struct msg_delete_result *deleted = &result->deleted;
 
-    /* Unchecked ranges fit into one command, so the slot has now checked them all against the channel's last seq. */
+    /* If the caller had not compared the ranges with the channel's last seq (is_unchecked), they were all in the first
+     * command, and the slot has done so. Later parts need no such check. */
     parts->is_unchecked = false;
 
     /* The slot limits the work of one command, so it may have deleted only up to end_seq. The rest is left for the next
@@ -76,14 +77,15 @@ static void part_done(struct request *req)
     parts->already_deleted += deleted->already_deleted;
 
     /* Pause before the next part, so that other requests can run. */
-    if (parts->left_count > 0) {
+    if (parts->remaining_count > 0) {
         msg_result_free(result);
         uint64_t now_ms = clock_mono_ms(), pause_ms = PAUSE_FACTOR * (now_ms - parts->sent_ms);
         request_wait_until(req, now_ms + (MIN(pause_ms, PAUSE_MAX_MS)), send_part);
         return;
     }
 
-    /* That was the last part. Make its result describe the whole delete. */
+    /* That was the last part. Make its result describe the whole delete; end_seq already does. on_done finds the result
+     * in req->call, and frees it. */
     deleted->ranges = parts->ranges;
     deleted->ranges_count = parts->ranges_count;
     deleted->start_seq = parts->ranges[0].start;
@@ -96,7 +98,7 @@ static void part_done(struct request *req)
 static void send_part(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
-    uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
+    uint32_t count = MIN(parts->remaining_count, HTTP_DELETED_AT_ONCE);
 
     /* A client must get an error if it names a seq above the channel's last one. If nobody has checked that yet
      * (is_unchecked), the slot does: by default, it refuses such a range.
@@ -107,12 +109,13 @@ static void send_part(struct request *req)
     struct command command = {
         .kind = COMMAND_DELETE,
         .flags = parts->flags | clamp_flag,
-        .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
+        .delete_ = {
+            .channel = req->channel, .ranges = parts->remaining, .ranges_count = count, .origin = parts->origin}};
 
     parts->sent_ms = clock_mono_ms();
     /* Restart the request timeout for each command, except at shutdown, which a long delete must not hold up. */
     if (!http_is_stopping(req->http))
-        req->timed_from_ms = parts->sent_ms;
+        req->timeout_start_ms = parts->sent_ms;
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, part_done);
 }
@@ -140,10 +143,10 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     parts->on_done = next;
 
     /* Work on a copy of the ranges: drop_ranges_through changes them, and the final result needs the originals. */
-    parts->left = arena_alloc(&req->arena, size);
-    parts->left_count = parts->ranges_count;
+    parts->remaining = arena_alloc(&req->arena, size);
+    parts->remaining_count = parts->ranges_count;
     if (size > 0)
-        memcpy(parts->left, parts->ranges, size);
+        memcpy(parts->remaining, parts->ranges, size);
 
     /* The origin tells the delete log which request and which operator have ordered the delete. */
     parts->origin.request_id = bytes_of_string(req->id);

@@ -20,11 +20,11 @@ struct delete_parts {
      * nothing is deleted, and the result has ERR_END_BEYOND_LAST. */
     bool is_unchecked;
 
-    /* delete_parts_send sets all the following fields. `left` has the ranges that are not known to be deleted yet. */
-    struct range *left;
-    uint32_t left_count;
-    uint64_t *log_indexes; /* the log index of each part; `count` of them */
-    uint32_t count;
+    /* delete_parts_send sets all the following fields. */
+    struct range *remaining; /* the ranges that are not known to be deleted yet */
+    uint32_t remaining_count;
+    uint64_t *log_indexes; /* the log index of each part that has written a record to the delete log */
+    uint32_t log_indexes_count;
     uint64_t deleted_count, already_deleted;
     uint64_t sent_ms;         /* when the last command was sent */
     request_handler *on_done; /* the caller's next handler */

@@ -124,9 +124,9 @@ static int quality_of(const char *accept, enum media media)
         struct slice range = take_until(&inner, inner_end, ';');
         int q = FULL_QUALITY;
         while (inner < inner_end) {
-            int found = parse_quality(take_until(&inner, inner_end, ';'));
-            if (found >= 0)
-                q = found;
+            int parsed_q = parse_quality(take_until(&inner, inner_end, ';'));
+            if (parsed_q >= 0)
+                q = parsed_q;
         }
 
         enum match match = match_range(range, media);

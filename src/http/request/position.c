@@ -16,8 +16,8 @@
 
 enum { POSITION_VERSION = 1, CRC_BYTES = 4 };
 
-/* Returns the short hash by which a position is tied to its channel. The history is the key, so that one precomputed
- * table of hashes cannot reveal channel names in every cluster. */
+/* Returns the short hash by which a position is tied to its channel. The hash also covers the history, which differs
+ * between clusters, so one precomputed table of hashes cannot reveal channel names in all of them. */
 static uint32_t hash_channel(struct channel channel, uint64_t history)
 {
     return (uint32_t)hash64_of_pair(history + channel.type, channel.id);
@@ -108,7 +108,7 @@ enum err position_check(const struct msg_change *change, struct why *why)
         return why_set(why, change->err,
                        "the position is from before a restore, or of another cluster: "
                        "drop the copy of this channel, and read it without a position");
-    if (change->is_behind)
+    if (change->is_behind) /* the slot has not reached the position */
         return why_set(why, ERR_BAD_POSITION, "the position is ahead of the channel's slot");
     return OK;
 }

@@ -90,6 +90,8 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
         enum err err = add_parameter(ret, item, value, allowed, why);
         if (err != OK)
             return err;
+        /* "name=" is an error, unlike "name" alone. This check comes after add_parameter has validated the name, which
+         * the error message quotes. */
         if (separator != NULL && value.len == 0)
             return refuse_empty(item, why);
     }

@@ -78,11 +78,12 @@ static void slice_done(struct request *req)
         return;
     }
 
-    /* Usually the slot has not reached min_index yet, and another slice follows.
+    /* The slice has timed out for one of two reasons. Usually the slot has not reached min_index yet, and another slice
+     * follows.
      *
-     * If the slot has reached it, the slice has timed out because a linearizable read also waits for all writes that
-     * were committed before its call began. More slices would not help a node that lags by more than SLICE_MS, because
-     * each would wait for newer writes. So make one last call, with all the time that is left. */
+     * Otherwise, the call was waiting for this node to apply all writes that were committed before the call began, as a
+     * linearizable read must. If the node always lags by a second, every new slice would wait for newer writes and time
+     * out too. So make one last call, with all the time that is left. */
     options->is_last_call = call->applied_index >= options->min_index;
     start_slice(req, options);
 }

@@ -162,9 +162,9 @@ void reply_json_take(struct request *req, int status, json_t *body)
 
 void reply_header(struct request *req, const char *name, const char *value)
 {
-    assert(req->extra_count < REQUEST_EXTRA_HEADERS_MAX);
-    req->extra[req->extra_count].name = name;
-    req->extra[req->extra_count++].value = value;
+    assert(req->extra_headers_count < REQUEST_EXTRA_HEADERS_MAX);
+    req->extra_headers[req->extra_headers_count].name = name;
+    req->extra_headers[req->extra_headers_count++].value = value;
 }
 
 void reply_set_applied_header(struct request *req, uint64_t applied_index)
@@ -264,13 +264,13 @@ void reply_problem(struct request *req, enum err err, const struct why *why)
 void reply_instead(struct request *req, enum err err, const struct why *why)
 {
     buf_done(&req->out);
-    req->status = 0;
+    req->status = 0; /* no reply is set */
 
     /* Drop the headers. */
     req->location = NULL;
     req->etag[0] = '\0';
     req->has_applied_index = false;
-    req->extra_count = 0;
+    req->extra_headers_count = 0;
 
     reply_problem(req, err, why);
 }

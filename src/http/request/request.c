@@ -26,7 +26,7 @@ void request_prepare_call(struct request *req, struct node_call *call, enum node
     call->slot = slot;
     call->request_id = req->id;
     call->trace_id = req->trace;
-    call->deadline_ms = req->timed_from_ms + HTTP_TUNED(req->http, request_timeout_ms);
+    call->deadline_ms = req->timeout_start_ms + HTTP_TUNED(req->http, request_timeout_ms);
 }
 
 void request_prepare_read(struct request *req, struct node_call *call, uint32_t slot, enum node_consistency consistency)
@@ -53,14 +53,15 @@ struct msg_query *request_ask(struct request *req, enum msg_query_kind kind)
 enum err request_answer(struct request *req, const struct node_call *call, uint32_t at, struct msg_answer *ret,
                         struct why *why)
 {
-    /* The event loop may have run the queries of req->call in advance (exchange_try_cache). */
-    const struct local_answer *read_ahead = exchange_of(req)->answers;
-    if (read_ahead == NULL || call != &req->call)
+    /* If the queries of req->call could be answered without the disk, the server has run them just before this handler,
+     * and saved the results in cached_answers. In all other cases, get the answer now. */
+    const struct local_answer *cached = exchange_of(req)->cached_answers;
+    if (cached == NULL || call != &req->call)
         return node_answer(http_node(req->http), call, at, &req->arena, ret, why);
 
     assert(at < call->read.queries_count);
-    *ret = read_ahead[at].answer;
-    return read_ahead[at].err == OK ? OK : why_set(why, read_ahead[at].err, "%s", read_ahead[at].why.text);
+    *ret = cached[at].answer;
+    return cached[at].err == OK ? OK : why_set(why, cached[at].err, "%s", cached[at].why.text);
 }
 
 void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command)
@@ -72,23 +73,23 @@ void request_prepare_command(struct request *req, struct node_call *call, uint32
 void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next)
 {
     struct exchange *ex = exchange_of(req);
-    assert(count > 0 && !ex->waits); /* a handler can ask for only one wait */
-    ex->waits = true;
+    assert(count > 0 && !ex->wants_to_wait); /* a handler can ask for only one wait */
+    ex->wants_to_wait = true;
     ex->wake_ms = 0; /* no timer: only the end of the calls ends this wait */
     req->calls = calls;
     req->calls_count = count;
-    ex->next = next;
+    ex->next_handler = next;
 }
 
 void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *next)
 {
     struct exchange *ex = exchange_of(req);
-    assert(wake_ms > 0 && !ex->waits); /* 0 would mean a wait for calls; a handler can ask for only one wait */
-    ex->waits = true;
+    assert(wake_ms > 0 && !ex->wants_to_wait); /* 0 would mean a wait for calls; a handler can ask for only one wait */
+    ex->wants_to_wait = true;
     req->calls_count = 0;
     ex->wake_ms = wake_ms;
-    ex->watches = false; /* no change of a channel or slot ends this wait early */
-    ex->next = next;
+    ex->wakes_on_change = false; /* no change of a channel or slot ends this wait early */
+    ex->next_handler = next;
 }
 
 void request_yield(struct request *req, request_handler *next)
@@ -96,19 +97,19 @@ void request_yield(struct request *req, request_handler *next)
     request_wait_until(req, 1, next); /* a time that has passed */
 }
 
-/* request_wait_seen polls every SEEN_POLL_MS, for at most SEEN_MAX_MS. */
-enum { SEEN_POLL_MS = 20, SEEN_MAX_MS = 2000 };
+/* request_poll_again polls every POLL_INTERVAL_MS, for at most POLL_MAX_MS. */
+enum { POLL_INTERVAL_MS = 20, POLL_MAX_MS = 2000 };
 
-bool request_wait_seen(struct request *req, request_handler *next)
+bool request_poll_again(struct request *req, request_handler *next)
 {
     struct exchange *ex = exchange_of(req);
     uint64_t now_ms = clock_mono_ms();
     if (ex->first_poll_ms == 0)
         ex->first_poll_ms = now_ms;
 
-    if (now_ms - ex->first_poll_ms >= SEEN_MAX_MS || http_is_stopping(req->http))
+    if (now_ms - ex->first_poll_ms >= POLL_MAX_MS || http_is_stopping(req->http))
         return false;
-    request_wait_until(req, now_ms + SEEN_POLL_MS, next);
+    request_wait_until(req, now_ms + POLL_INTERVAL_MS, next);
     return true;
 }
 
@@ -118,7 +119,7 @@ void request_wait_changes(struct request *req, const struct request_interest *in
     struct exchange *ex = exchange_of(req);
     assert(req->is_reader);
     request_wait_until(req, wake_ms, next);
-    ex->watches = true;
+    ex->wakes_on_change = true;
     ex->interests = interests;
     ex->interests_count = count;
 }
@@ -152,7 +153,8 @@ enum err request_check_memory(struct request *req, struct why *why)
     struct exchange *ex = exchange_of(req);
     uint64_t bytes = exchange_memory(ex);
 
-    /* A request that may have changed data is never refused: its client must learn the outcome. */
+    /* A request that may have changed data is never refused: its client must learn the outcome. Nor is one that uses no
+     * more than is already counted for it. */
     if (ex->has_written || bytes <= ex->counted_bytes)
         return OK;
     return inflight_raise_to(ex, bytes, why);
@@ -182,7 +184,7 @@ void request_stream(struct request *req, enum media media, request_stream_more *
     if (exchange_of(req)->is_head)
         return;
 
-    req->calls_count = 0; /* earlier calls are finished */
+    req->calls_count = 0; /* so that the server does not take the earlier calls for calls of the stream */
     req->is_long = true;  /* `more` runs on a disk-read thread */
     exchange_of(req)->stream_more = more;
     req->stream_state = state;

@@ -116,7 +116,7 @@ struct request {
     bool is_long;   /* set by a handler: the following handlers may take long, and run on a disk-read thread */
     bool is_reader; /* counts towards the limit on long polls and streams (request_admit_reader) */
     /* When the body was complete, or the last wait ended. `http.request_timeout` counts from this time. */
-    uint64_t timed_from_ms;
+    uint64_t timeout_start_ms;
     void *state, *stream_state;        /* defined by the handler, in arena; stream_state is set by request_stream */
     request_handler *on_end;           /* frees what `state` owns, however the request ends; NULL: nothing */
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
@@ -134,8 +134,8 @@ struct request {
     char etag[40];  /* including quotes; "" if there is none */
     struct {
         const char *name, *value;
-    } extra[REQUEST_EXTRA_HEADERS_MAX];
-    uint32_t extra_count;
+    } extra_headers[REQUEST_EXTRA_HEADERS_MAX];
+    uint32_t extra_headers_count;
     /* For a route with its own error format: the length of `out` after route->write_problem. reply_problem_end cuts
      * `out` back to it, because that format has no place for further JSON members. */
     size_t own_format_len;
@@ -177,7 +177,7 @@ void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *
 /* Polls for a change that was made on another node and is not visible on this node yet. Runs next after a short delay,
  * so that it can check again, and returns true. Returns false, without waiting, if the server stops or the request has
  * already polled for two seconds. */
-bool request_wait_seen(struct request *req, request_handler *next);
+bool request_poll_again(struct request *req, request_handler *next);
 
 /* An "interest": a channel or slot whose next change a reader waits for. */
 struct request_interest {

@@ -77,8 +77,8 @@ static void group_done(struct request *req)
     state->pending_count = 0;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
-        /* A call can succeed although its slot was too busy to carry out the command. This check then sets call->err to
-         * ERR_BUSY. It returns call->err. */
+        /* A slot that runs too many delete jobs reports that in the result of a successful call. Turn such a result
+         * into call->err = ERR_BUSY. */
         bool is_applied = slot_commands_fail_if_busy(call) == OK;
         if (is_applied) {
             node_call_free_result(call);
@@ -92,8 +92,8 @@ static void group_done(struct request *req)
             failed = call;
     }
 
-    /* If no slot has applied the command yet, the request can simply fail. Once one has, a failure would leave the work
-     * half done. So if the pending slots were only busy, try them again. */
+    /* Retry only if all failed slots were merely busy, and another slot has already applied the command: giving up
+     * would then leave the work half done. If none has, the request can fail without harm. */
     uint32_t sent_count = state->next_slot; /* the slots get the command in order, from 0 on */
     uint32_t applied_count = sent_count - state->pending_count;
     uint64_t now_ms = clock_mono_ms();
@@ -110,7 +110,7 @@ static void group_done(struct request *req)
 static void send_to_pending(struct request *req)
 {
     struct slot_commands *state = req->state;
-    req->timed_from_ms = clock_mono_ms(); /* each attempt gets the full request timeout */
+    req->timeout_start_ms = clock_mono_ms(); /* each attempt gets the full request timeout */
     for (uint32_t i = 0; i < state->pending_count; i++)
         request_prepare_command(req, &state->calls[i], state->pending[i], command_encode(state->command));
     request_wait_calls(req, state->calls, state->pending_count, group_done);
@@ -134,18 +134,19 @@ static void send_group(struct request *req)
     send_to_pending(req);
 }
 
-/* Sets *ret_size to the number of slots in a group, which is lower for a large command, and reserves the memory for
+/* Sets *ret_group_size to the number of slots in a group, which is lower for a large command, and reserves the memory for
  * that many copies of the command. */
-static enum err reserve_group_memory(struct request *req, const struct command *command, uint32_t *ret_size,
+static enum err reserve_group_memory(struct request *req, const struct command *command, uint32_t *ret_group_size,
                                      struct why *why)
 {
+    /* Encode the command only to learn its size. */
     struct blob *encoded = command_encode(command);
-    uint64_t bytes = encoded->len;
+    uint64_t command_bytes = encoded->len;
     blob_unref(encoded);
 
-    uint32_t max_size = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
-    *ret_size = (uint32_t)MIN(max_size, MAX(HTTP_COMMAND_BYTES_AT_ONCE / bytes, 1));
-    return request_reserve(req, *ret_size * bytes, why);
+    uint32_t max_group_size = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
+    *ret_group_size = (uint32_t)MIN(max_group_size, MAX(HTTP_COMMAND_BYTES_AT_ONCE / command_bytes, 1));
+    return request_reserve(req, *ret_group_size * command_bytes, why);
 }
 
 enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why)

@@ -31,7 +31,7 @@ static enum err visit_slot(struct request *req, struct slot_scan *scan, struct w
 
     enum err err = scan->visit(req, scan, why);
     if (scan->is_unbounded) /* restart the request timeout */
-        req->timed_from_ms = clock_mono_ms();
+        req->timeout_start_ms = clock_mono_ms();
 
     /* Free another node's answer at once. Otherwise the request would grow with the number of slots, and with each
      * scan that it repeats. */
@@ -47,7 +47,7 @@ static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint3
     struct node_call *call = &scan->calls[slot - scan->group_start];
     struct msg_query *query = &scan->queries[slot - scan->group_start];
     request_prepare_read(req, call, slot, scan->consistency);
-    scan->ask(scan, slot, next_read_limit(scan), query);
+    scan->build_query(scan, slot, next_read_limit(scan), query);
     call->read.queries = query;
     call->read.queries_count = 1;
 }
@@ -58,10 +58,7 @@ static bool is_page_full(const struct request *req, const struct slot_scan *scan
 }
 
 /* Runs when the READ calls of a group have ended. Adds the items of its slots to the page, one slot after the other.
- * Then finishes the page, or starts the next group.
- *
- * scan->more means that the list must continue at scan->slot: on this page if it has room, and otherwise on the
- * next. */
+ * Then finishes the page, or starts the next group. */
 static void visit_group(struct request *req)
 {
     struct slot_scan *scan = req->state;
@@ -69,7 +66,7 @@ static void visit_group(struct request *req)
     while (scan->slot < scan->group_end) {
         if (is_page_full(req, scan)) {
             /* This slot or a later one may have items for another page. */
-            scan->more = true;
+            scan->has_more_items = true;
             break;
         }
         /* After long work, let other requests run. This function is then called again, and continues at this slot. */
@@ -78,7 +75,7 @@ static void visit_group(struct request *req)
             return;
         }
 
-        /* is_remote: another node has read this slot for us. Find that out first, because visit_slot frees that node's
+        /* The call has an answer only if another node has read the slot for us. Test that before visit_slot frees the
          * answer. */
         bool is_remote = slot_scan_call(scan)->answer != NULL;
         enum err err = visit_slot(req, scan, &why);
@@ -87,9 +84,9 @@ static void visit_group(struct request *req)
             return;
         }
 
-        /* If the slot has no more items, go to the next slot. Otherwise visit it again. A local slot can be read again
-         * at once, but a remote one first needs a new call. */
-        if (!scan->more) {
+        /* The visit has set has_more_items if this slot must be visited again. A local slot can be read again at once,
+         * but a remote one first needs a new call. */
+        if (!scan->has_more_items) {
             scan->slot++;
         } else if (is_remote && !is_page_full(req, scan)) {
             prepare_slot_read(req, scan, scan->slot);
@@ -98,9 +95,9 @@ static void visit_group(struct request *req)
         }
     }
 
-    /* If the last item of the group's last slot has just filled the page, the loop has ended without setting `more`.
-     * The next group, if any, is then started all the same, and finishes the page before its first visit. */
-    bool needs_next_page = scan->more;
+    /* Only the loop above tests for a full page. If the very last visit has filled it, the next group is still started,
+     * and finishes the page at that test. */
+    bool needs_next_page = scan->has_more_items; /* true only after the `break` above */
     bool has_visited_all = scan->slot >= scan->end_slot;
     if (has_visited_all || needs_next_page)
         scan->finish(req);
@@ -112,7 +109,7 @@ static void visit_group(struct request *req)
 static void check_reads_and_visit(struct request *req)
 {
     const struct slot_scan *scan = req->state;
-    if (scan->takes_errors || !reply_calls_error(req))
+    if (scan->visits_failed_slots || !reply_calls_error(req))
         visit_group(req);
 }
 
@@ -167,8 +164,9 @@ const struct node_call *slot_scan_call(const struct slot_scan *scan)
 enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct arena *arena, struct msg_answer *ret,
                           struct why *why)
 {
-    /* The page may have filled up since the call was prepared, so set the query again with the current limit. */
-    scan->ask(scan, scan->slot, next_read_limit(scan), &scan->queries[scan->slot - scan->group_start]);
+    /* For a slot in this node's store, the query runs only now, in node_answer. Items may have been added to the page
+     * since the call was prepared, so build the query again with the current start and limit. */
+    scan->build_query(scan, scan->slot, next_read_limit(scan), &scan->queries[scan->slot - scan->group_start]);
     return node_answer(http_node(req->http), slot_scan_call(scan), /* query */ 0, arena, ret, why);
 }
 
@@ -187,18 +185,18 @@ enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why
 void slot_scan_reply(struct request *req, const struct slot_scan *scan, const struct cursor *next)
 {
     struct buf cursor = BUF_INIT;
-    if (scan->more)
+    if (scan->has_more_items)
         cursor_append(&cursor, next);
 
     /* JSON has the cursor in the body. Other formats have no place for it, so it goes into a header. */
     if (req->accepts == MEDIA_JSON) {
-        jwrite_member_bool(&req->out, "more", scan->more);
-        if (scan->more)
+        jwrite_member_bool(&req->out, "more", scan->has_more_items);
+        if (scan->has_more_items)
             jwrite_member_string(&req->out, "next_cursor", buf_bytes(&cursor));
         else
             jwrite_member_null(&req->out, "next_cursor");
         buf_put_u8(&req->out, '}');
-    } else if (scan->more) {
+    } else if (scan->has_more_items) {
         reply_header(req, "Lethe-Next-Cursor", arena_string(&req->arena, buf_bytes(&cursor)));
     }
 

@@ -17,18 +17,18 @@ struct slot_scan {
     enum node_consistency consistency;
     uint64_t items_left; /* items that still fit on the page; the scan ends early if `visit` lowers it to 0 */
     /* `visit` sets this if scan->slot has more items. When `finish` runs, it means that the list has another page. */
-    bool more;
+    bool has_more_items;
     struct node_call *calls;   /* in arena; calls of the current group */
     struct msg_query *queries; /* in arena; their queries */
     uint32_t capacity;         /* of `calls` and `queries`, which every group uses again */
     /* Sets the query for at most limit items of a slot. For scan->slot it continues where the list
      * stopped, for later slots it starts at the beginning. */
-    void (*ask)(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret);
+    void (*build_query)(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret);
     /* Gets the next items of scan->slot with slot_scan_answer, and adds them to the page. It must copy what it
      * keeps of them. An error ends the request. */
     enum err (*visit)(struct request *req, struct slot_scan *scan, struct why *why);
-    request_handler *finish; /* writes the end of the reply */
-    bool takes_errors;       /* call visit even for a slot whose call failed, instead of ending the request */
+    request_handler *finish;  /* writes the end of the reply */
+    bool visits_failed_slots; /* call visit even for a slot whose call failed, instead of ending the request */
     /* the scan may take long: the timeout restarts after each visit, and a shutdown ends the scan */
     bool is_unbounded;
 };
@@ -48,7 +48,7 @@ void slot_scan_start(struct request *req);
 void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_scan next);
 /* Reads the URL parameters `limit` and `consistency` into scan. */
 MUST_USE enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why);
-/* Sends the page that the caller has written to req->out. If the list has another page (scan->more), adds the cursor
+/* Sends the page that the caller has written to req->out. If the list has another page (scan->has_more_items), adds the cursor
  * `next`, with which the client can ask for it. For JSON, the caller must have closed the array of items, but not the
  * object around it. */
 void slot_scan_reply(struct request *req, const struct slot_scan *scan, const struct cursor *next);

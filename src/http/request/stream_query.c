@@ -17,7 +17,7 @@ static enum node_consistency consistency_of(const struct stream_query *reader)
         return NODE_LOCAL;
     /* NODE_LEADER reads at the leader, without confirming with a majority that it still leads. That is enough for a
      * stream that began with a linearizable read: it only has to avoid sending data that the leader has not applied. */
-    return reader->confirms ? NODE_LINEARIZABLE : NODE_LEADER;
+    return reader->is_linearizable ? NODE_LINEARIZABLE : NODE_LEADER;
 }
 
 /* Starts a READ call with the stream's queries. It needs no next handler, because the stream's `more` runs again. */
@@ -69,19 +69,20 @@ static enum err finish_call(struct request *req, struct stream_query *reader, st
 
     bool is_remote = call->answer != NULL;
 
-    /* The exchange keeps the other node's answer until this part of the stream is written. decode_answers still reads
-     * it from the call. */
+    /* The decoded answers point into the other node's reply, call->answer. So move that reply to ex->part_answer, which
+     * the server frees when this part of the stream is written. Clear call->answer only after decode_answers has read
+     * it. */
     ex->part_answer = call->answer;
     enum err err = is_remote ? decode_answers(req, reader, why) : read_local_store(req, reader, why);
     call->answer = NULL; /* ex->part_answer owns it now */
 
     reader->served_by = call->served_by;
-    reader->by_call = is_remote; /* after a local answer, the next part needs no call */
+    reader->needs_read_call = is_remote; /* after a local answer, the next part needs no call */
     return err;
 }
 
-/* Returns whether the answer may have payloads of messages, which only a current replica may send. The one answer that
- * is known to have none is that of a query for changes which found no new or edited message. */
+/* Returns whether reader->answers may contain payloads of messages. If in doubt, returns true: only a query for the
+ * changes of a channel is examined, and has no payloads if it found no new or edited message. */
 static bool may_have_payloads(const struct stream_query *reader)
 {
     if (reader->queries[0].kind != MSG_QUERY_CHANGES)
@@ -91,7 +92,7 @@ static bool may_have_payloads(const struct stream_query *reader)
 }
 
 /* The fast way to read a part: runs the queries on this node's store, without a READ call. If the replica turns out to
- * be missing or out of date, sets reader->by_call. The caller must then ignore the result, and make a READ call. */
+ * be missing or out of date, sets reader->needs_read_call. The caller must then ignore the result, and make a READ call. */
 static enum err read_without_call(struct request *req, struct stream_query *reader, struct why *why)
 {
     struct node *node = http_node(req->http);
@@ -107,7 +108,7 @@ static enum err read_without_call(struct request *req, struct stream_query *read
      *   messages must not be sent.
      * - This node has no usable replica (ERR_UNREADY), and the stream allows another node to answer (may_forward). */
     bool may_be_deleted = err == OK && !is_current && may_have_payloads(reader);
-    reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
+    reader->needs_read_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
     return err;
 }
 
@@ -121,10 +122,10 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
         err = finish_call(req, reader, why);
     } else {
         /* Normally, read this node's store directly. If the replica is missing or out of date, read_without_call sets
-         * by_call, and a READ call is needed. by_call stays set as long as other nodes answer the calls. */
-        if (!reader->by_call)
+         * needs_read_call, and a READ call is needed. needs_read_call stays set as long as other nodes answer the calls. */
+        if (!reader->needs_read_call)
             err = read_without_call(req, reader, why);
-        if (reader->by_call)
+        if (reader->needs_read_call)
             start_call(req, reader);
     }
 

@@ -16,13 +16,13 @@ struct stream_query {
     bool may_forward; /* false: read only from this node's store */
     /* true: the READ calls are linearizable. false: they just read at the leader, which is only correct if the stream
      * began with a linearizable read */
-    bool confirms;
+    bool is_linearizable;
     struct msg_query queries[STREAM_QUERIES_MAX];
     uint32_t queries_count;
     struct msg_answer answers[STREAM_QUERIES_MAX]; /* valid until the stream's `more` returns */
-    bool by_call;      /* parts are read with READ calls, not directly from this node's store */
-    bool is_calling;   /* such a call is running */
-    node_id served_by; /* the node whose store was read last */
+    bool needs_read_call; /* parts are read with READ calls, not directly from this node's store */
+    bool is_calling;      /* such a call is running */
+    node_id served_by;    /* the node whose store was read last */
 };
 
 /* Reads the data for the next part of a stream: runs reader->queries, and stores the results in reader->answers.

@@ -233,7 +233,7 @@ static enum err parse_grants(struct token_line *line, struct bytes text, struct 
     return OK;
 }
 
-/* Parses "sha256:" and 64 hexadecimal digits into token->hash. */
+/* Parses "sha256:" and 64 hexadecimal digits into token->hash. Refuses the hash of the empty string. */
 static enum err parse_hash(struct token_line *line, struct bytes text, struct token *token)
 {
     size_t prefix_len = strlen(HASH_PREFIX);
@@ -339,7 +339,8 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
     return OK;
 }
 
-/* Adds the tokens of all lines of text. `line` is the parser's state. Empty lines and comments are skipped. */
+/* Adds the tokens of all lines of text. `line` is the parser's state. Empty lines and comments are skipped. A text
+ * without any token is an error. */
 static enum err parse_lines(struct tokens *tokens, struct token_line *line, struct bytes text)
 {
     while (text.len > 0) {
@@ -460,9 +461,8 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
     int len = snprintf(token, sizeof(token), "lethe_");
     random_fill(random, sizeof(random));
 
-    /* Append the random bytes in base 32. `bits` is a queue: a byte enters at its low end whenever fewer than five bits
-     * are left, and each character takes the five highest. 256 bits give 51 such characters, and a last one with the
-     * remaining bit. */
+    /* Append the random bytes in base 32, five bits per character. The 256 bits give 51 such characters, and a last one
+     * for the remaining bit. */
     static const char alphabet[] = "0123456789abcdefghjkmnpqrstvwxyz";
     unsigned bits = 0, bits_count = 0; /* `bits` has `bits_count` bits that are not written yet */
     for (size_t i = 0; i < sizeof(random) || bits_count > 0;) {
@@ -470,6 +470,7 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
             bits = bits << 8 | random[i++];
             bits_count += 8;
         }
+        /* Write the highest five of the unwritten bits, and remove them from `bits`. */
         unsigned taken_count = MIN(bits_count, 5);
         token[len++] = alphabet[(bits >> (bits_count - taken_count)) & 31];
         bits_count -= taken_count;

@@ -86,21 +86,21 @@ static struct loop *choose_loop(struct http *http, bool is_in_lobby)
 }
 
 /* Handles an error of accept(). Returns whether the caller should try the next connection. */
-static bool handle_accept_error(struct loop *loop, int fault)
+static bool handle_accept_error(struct loop *loop, int error_number)
 {
     struct http *http = loop->http;
 
     /* The system is short of descriptors or memory. The listener would stay readable, so stop watching it for a
      * moment. */
-    if (fault == EMFILE || fault == ENFILE || fault == ENOBUFS || fault == ENOMEM) {
+    if (error_number == EMFILE || error_number == ENFILE || error_number == ENOBUFS || error_number == ENOMEM) {
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot accept connections, retrying shortly",
-                  "detail=%s connections=%u", strerror(fault), http->shared.connections_count);
+                  "detail=%s connections=%u", strerror(error_number), http->shared.connections_count);
         http->accept_again_ms = loop->now_ms + ACCEPT_PAUSE_MS;
         watch_listeners(loop, /* watch */ false);
     }
 
-    /* These errors concern only one client, or none. */
-    return fault == ECONNABORTED || fault == EINTR || fault == EPROTO;
+    /* Go on if only this attempt has failed. Stop after any other error, including EAGAIN (no client is waiting). */
+    return error_number == ECONNABORTED || error_number == EINTR || error_number == EPROTO;
 }
 
 /* Limits the unsent data of a socket. Otherwise the kernel buffers several MB of a stream for a client that does not
@@ -129,9 +129,9 @@ static bool accept_one(struct loop *loop, int listener_index)
     accepted->fd = accept4(http->listeners[listener_index].fd, (struct sockaddr *)&accepted->address,
                            &accepted->address_len, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (accepted->fd < 0) {
-        int fault = errno;
+        int error_number = errno;
         free(accepted);
-        return handle_accept_error(loop, fault);
+        return handle_accept_error(loop, error_number);
     }
 
     limit_unsent_bytes(accepted->fd);
@@ -139,7 +139,7 @@ static bool accept_one(struct loop *loop, int listener_index)
 
     /* Count the connection before it is passed on, so that the next one already sees it in the limits. */
     struct address_key key = address_key_of((struct sockaddr *)&accepted->address);
-    accepted->place = places_enter(http, listener_index, address_limits_add(&http->address_limits, key));
+    accepted->place = places_enter(http, listener_index, address_limits_acquire(&http->address_limits, key));
     atomic_fetch_add(&http->shared.connections_count, 1);
     struct loop *target = choose_loop(http, accepted->place.kind == PLACE_LOBBY);
     atomic_fetch_add(&target->connections_count, 1);
@@ -179,7 +179,7 @@ static void close_listeners(struct loop *loop)
         close(http->listeners[i].fd);
         http->listeners[i].fd = -1;
     }
-    atomic_store(&http->has_closed_listeners, true);
+    atomic_store(&http->has_closed_listeners, true); /* tells other threads that no more connections will come */
 }
 
 void acceptor_update(struct loop *loop)

@@ -68,7 +68,7 @@ static bool is_host_of_allowed_origin(const struct cors *cors, const char *name)
 static bool is_known_host(const struct http *http, const char *host)
 {
     char name[HOST_NAME_SIZE];
-    if (host == NULL || host[0] == '\0')
+    if (host == NULL || host[0] == '\0') /* not a browser: browsers always send Host */
         return true;
     if (strlen(host) >= HOST_NAME_SIZE)
         return false;

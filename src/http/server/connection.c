@@ -27,11 +27,11 @@ void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t ti
 {
     struct connection *connection = connection_of(ex);
 
-    /* The bytes earn as much time as the slowest allowed client would need for them. That minimum speed is higher while
-     * all places are in use. */
+    /* Add the time that the slowest allowed client would need for these bytes: at 1 KiB/s, 2 KiB add two seconds. The
+     * minimum speed is higher while all places are in use, so that slow clients make room sooner. */
     bool is_full = places_are_full(connection->loop->http, connection->exchange.listener);
-    uint64_t least_per_s = is_full ? HTTP_MIN_BYTES_PER_S_FULL : HTTP_MIN_BYTES_PER_S;
-    uint64_t earned_ms = bytes * 1000 / least_per_s;
+    uint64_t min_bytes_per_s = is_full ? HTTP_MIN_BYTES_PER_S_FULL : HTTP_MIN_BYTES_PER_S;
+    uint64_t earned_ms = bytes * 1000 / min_bytes_per_s;
 
     uint64_t latest_ms = connection->loop->now_ms + timeout_ms;
     if (connection->deadline_ms == 0) /* it had no deadline */
@@ -161,8 +161,8 @@ static struct connection *choose_to_close(struct list *lobby)
     unsigned highest_count = 0;
     LIST_EACH (item, lobby) {
         struct connection *connection = CONTAINER_OF(item, struct connection, lobby_link);
-        /* The list has the oldest first, so `chosen` is already the oldest connection of its address. Skip the younger
-         * ones. One of them could otherwise win, if another thread raises the address's count meanwhile. */
+        /* The list is sorted oldest first, so skip later connections of the chosen address. Comparing the counts would
+         * not exclude them reliably, because another thread may raise that address's count during this loop. */
         if (chosen != NULL && connection->place.address == chosen->place.address)
             continue;
         unsigned count = atomic_load(&connection->place.address->in_lobby);
@@ -176,17 +176,17 @@ static struct connection *choose_to_close(struct list *lobby)
 
 void connection_trim_lobbies(struct loop *loop)
 {
+    /* An earlier call may have found a connection too young to close, and set this timer to wait for it. */
     if (loop->now_ms < loop->next_trim_ms)
         return;
-    loop->next_trim_ms = 0;
+    loop->next_trim_ms = 0; /* no timer */
 
     for (int i = 0; i < LISTENERS; i++) {
         while (loop->lobbies[i].count > places_lobby_share(loop->http, i)) {
             struct connection *connection = choose_to_close(&loop->lobbies[i].connections);
 
-            /* A new connection gets HTTP_LOBBY_GRACE_MS to send its headers. If the chosen one is younger, come back
-             * when its time is over. All lobbies share the timer next_trim_ms (0: not set), so keep the earlier
-             * time. */
+            /* A new connection gets HTTP_LOBBY_GRACE_MS to send its headers. If the chosen one is younger, set the
+             * timer to the end of that time, unless another lobby has set an earlier one. */
             uint64_t opened_ms = connection->idle_since_ms; /* in a lobby, it has been idle since it was opened */
             uint64_t due_ms = opened_ms + HTTP_LOBBY_GRACE_MS;
             if (loop->now_ms < due_ms) {
@@ -207,15 +207,17 @@ static void end_abandoned(struct connection *connection)
     watch_mark_due(&connection->loop->watch, &connection->exchange);
 }
 
-/* The library does not poll a suspended connection, so without this a reader whose client is gone would stay open.
- * has_hung_up is set if the client disconnected while the reader was not waiting. */
+/* A waiting reader's connection is suspended, and the library does not notice if its client disconnects. So add the
+ * socket to the loop's own epoll descriptor, hangups_fd, where it stays for later waits. If that has already reported a
+ * disconnect between two waits (has_hung_up), end this wait at once. */
 void connection_watch_client(struct connection *connection)
 {
     struct epoll_event event = {.events = EPOLLRDHUP | EPOLLONESHOT, .data.ptr = connection};
     if (connection->has_hung_up)
         end_abandoned(connection);
-    else if (!connection->is_watched) /* if epoll_ctl fails, the reader's next wait tries again */
-        connection->is_watched = epoll_ctl(connection->loop->hangups_fd, EPOLL_CTL_ADD, connection->fd, &event) == 0;
+    else if (!connection->is_in_hangups_fd) /* if epoll_ctl fails, the reader's next wait tries again */
+        connection->is_in_hangups_fd =
+            epoll_ctl(connection->loop->hangups_fd, EPOLL_CTL_ADD, connection->fd, &event) == 0;
 }
 
 /* Closes the connections of readers whose clients have disconnected. The library does not watch a socket while its
@@ -255,7 +257,7 @@ void connection_close_late(struct loop *loop)
 
 /* Removes the connection with this socket from loop->opening, the list of those that the library has been given but
  * has not started yet, and returns it. Returns NULL if there is none. */
-static struct accepted *take_opening(struct loop *loop, int fd)
+static struct accepted *remove_from_opening(struct loop *loop, int fd)
 {
     for (struct list *item = loop->opening.next; item != &loop->opening; item = item->next) {
         struct accepted *accepted = CONTAINER_OF(item, struct accepted, link);
@@ -288,7 +290,7 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
 
     /* The socket got its place and its daemon before it was passed to the library. connection_add has left them in the
      * list loop->opening. */
-    struct accepted *accepted = take_opening(loop, connection->fd);
+    struct accepted *accepted = remove_from_opening(loop, connection->fd);
     assert(accepted != NULL); /* the library has no listener of its own */
     connection->exchange.address = accepted->place.address;
     connection->exchange.listener = accepted->place.listener;
@@ -338,7 +340,7 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     connection->daemon->connections_count--;
     /* If the loop watches this socket for a disconnect, stop that. It fails only if the socket is already closed, and
      * epoll has then removed it by itself. */
-    if (connection->is_watched)
+    if (connection->is_in_hangups_fd)
         (void)epoll_ctl(loop->hangups_fd, EPOLL_CTL_DEL, connection->fd, NULL);
 
     exchange_done(&connection->exchange);
@@ -358,21 +360,22 @@ void connection_add(struct loop *loop, struct accepted *accepted)
 {
     accepted->daemon = daemon_choose(loop);
     accepted->daemon->connections_count++;
-    daemon_schedule(accepted->daemon);
+    daemon_schedule(accepted->daemon); /* it must run to begin serving the socket */
 
-    struct accepted copy = *accepted; /* open_connection frees accepted */
+    struct accepted copy = *accepted; /* `accepted` may be freed during MHD_add_connection */
 
     /* The library will call open_connection for this socket, during MHD_add_connection or later. Leave `accepted` in
      * the list loop->opening, where open_connection looks it up by its descriptor.
      *
      * The list may still have a stale item with the same descriptor, if the library has failed and closed an earlier
      * socket without any callback. Free that item first. */
-    connection_free_unserved(loop, take_opening(loop, copy.fd));
+    connection_free_unserved(loop, remove_from_opening(loop, copy.fd));
     list_append(&loop->opening, &accepted->link);
 
     if (MHD_add_connection(copy.daemon->handle, copy.fd, (struct sockaddr *)&copy.address, copy.address_len) !=
         MHD_YES) {
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a new connection", "detail=%s", strerror(errno));
-        connection_free_unserved(loop, take_opening(loop, copy.fd));
+        /* The library has closed the socket. Free `accepted`, unless open_connection has already done so. */
+        connection_free_unserved(loop, remove_from_opening(loop, copy.fd));
     }
 }

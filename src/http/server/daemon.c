@@ -8,7 +8,7 @@
  * The first daemon is registered directly in the loop's epoll descriptor, which saves a second epoll_wait. While
  * there are no others, it runs in every turn.
  *
- * Terms: A turn is one iteration of an event loop. A daemon is scheduled if it is in loop->busy_daemons, so that
+ * Terms: A turn is one iteration of an event loop. A daemon is scheduled if it is in loop->scheduled_daemons, so that
  * daemons_run will run it. */
 #include <errno.h>
 #include <stdio.h>
@@ -84,7 +84,7 @@ enum err daemon_start(struct loop *loop, struct why *why)
 {
     struct daemon *daemon = alloc(sizeof(*daemon));
     *daemon = (struct daemon){.loop = loop, .handle = start_mhd_handle(loop)};
-    list_init(&daemon->busy_link);
+    list_init(&daemon->scheduled_link);
     if (daemon->handle == NULL || !watch_daemon(daemon)) {
         enum err err = why_set(why, ERR_IO, "cannot start the HTTP library: %s", strerror(errno));
         free_daemon(daemon);
@@ -120,8 +120,8 @@ struct daemon *daemon_choose(struct loop *loop)
 
 void daemon_schedule(struct daemon *daemon)
 {
-    if (list_is_empty(&daemon->busy_link))
-        list_append(&daemon->loop->busy_daemons, &daemon->busy_link);
+    if (list_is_empty(&daemon->scheduled_link))
+        list_append(&daemon->loop->scheduled_daemons, &daemon->scheduled_link);
 }
 
 void daemons_schedule_ready(struct loop *loop)
@@ -134,19 +134,20 @@ void daemons_schedule_ready(struct loop *loop)
 
 void daemons_run(struct loop *loop)
 {
-    /* A loop's only daemon runs in every turn. The list is never empty here. */
+    /* If the loop has just one daemon, run it in every turn, whether or not an event has scheduled it. The list always
+     * has a daemon, so it has exactly one if its first item is also its last. */
     bool has_one_daemon = loop->daemons.next == loop->daemons.previous;
     if (has_one_daemon)
         daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));
-    if (list_is_empty(&loop->busy_daemons))
+    if (list_is_empty(&loop->scheduled_daemons))
         return;
 
     /* Run only the daemons that are scheduled now. One that is scheduled again goes behind `last`, and runs in the
      * next turn. */
-    struct list *last = loop->busy_daemons.previous;
+    struct list *last = loop->scheduled_daemons.previous;
     for (struct list *item = NULL; item != last;) {
-        item = loop->busy_daemons.next;
-        struct daemon *daemon = CONTAINER_OF(item, struct daemon, busy_link);
+        item = loop->scheduled_daemons.next;
+        struct daemon *daemon = CONTAINER_OF(item, struct daemon, scheduled_link);
         MHD_UNSIGNED_LONG_LONG timeout = 0;
         list_remove(item);
 

@@ -94,7 +94,8 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
     *request_context = NULL;
 
-    /* If the client has disconnected during a wait or a stream, no handler will free the results of the calls. */
+    /* Normally the handler that follows a wait frees the results of the calls. If the connection has broken during a
+     * wait or a stream (stream_more is set), that handler never runs, so free them here. */
     if (ex->stage == REQUEST_WAITING || ex->stream_more != NULL)
         for (uint32_t i = 0; i < ex->req.calls_count; i++)
             node_call_free_result(&ex->req.calls[i]);
@@ -108,6 +109,7 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     count_request(loop, &ex->req, now_us);
     exchange_end(ex);
 
+    /* Keep the connection for the client's next request. */
     if (!connection_of(ex)->is_closing) {
         connection_set_deadline(ex, loop->http->shared.options.idle_timeout_ms);
         connection_become_idle(connection_of(ex));
@@ -129,11 +131,11 @@ static void note_leader_for_reply(struct request *req)
 static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler)
 {
     connection_set_deadline(ex, 0); /* the client has no deadline while the server works */
-    ex->waits = false;
+    ex->wants_to_wait = false;
 
     /* Work that may be long, or may wait for the disk, must not hold up the event loop. */
     if (ex->req.is_long || ex->needs_disk || ex->req.body.len > HTTP_LONG_BODY_BYTES) {
-        ex->next = handler;
+        ex->next_handler = handler;
         ex->stage = REQUEST_ON_WORKER;
         suspend_for_worker(ex);
         return MHD_YES;
@@ -141,9 +143,9 @@ static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler
 
     handler(&ex->req);
     /* The query results that were taken from the cache for this handler must not reach the next one. */
-    ex->answers = NULL;
-    /* The handler has either written the reply, or asked for a wait, which sets ex->waits. */
-    if (!ex->waits)
+    ex->cached_answers = NULL;
+    /* The handler has either written the reply, or asked for a wait, which sets ex->wants_to_wait. */
+    if (!ex->wants_to_wait)
         return response_queue(ex);
 
     MHD_suspend_connection(connection_of(ex)->handle);
@@ -153,7 +155,7 @@ static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler
 
 /* Replies to OPTIONS. For a channel, the reply names the leader that this node knows, without asking another node. So
  * a client that waits for a silent leader can find out at once whether it has been replaced. */
-static void options_run(struct request *req)
+static void reply_to_options(struct request *req)
 {
     struct node_slot slot;
     if (req->has_channel_in_path && node_get_slot_without_counts(http_node(req->http), req->slot, &slot))
@@ -201,9 +203,10 @@ static bool needs_free_memory(const struct exchange *ex)
         return true;
 
     /* A request without a token needs almost no memory: it has no body, and most of its replies are static. The
-     * exception is /readyz?maintenance, which waits. It is the only request to an "always served" route that does not
-     * count as a health check. */
-    return request_is_always_served(&ex->req);
+     * exception is /readyz?maintenance, which holds memory while it waits. Only the health routes are "always served",
+     * and their other requests have returned above. */
+    bool is_maintenance_check = request_is_always_served(&ex->req);
+    return is_maintenance_check;
 }
 
 /* Reads the head, finds the route, and checks the request against it. Errors are described in req.refusal_why. */
@@ -298,7 +301,7 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
 }
 
 /* Refuses the request with err while its body arrives. Frees what was collected; the rest will be discarded. */
-static void discard_body(struct exchange *ex, enum err err)
+static void refuse_during_body(struct exchange *ex, enum err err)
 {
     ex->req.refusal = err;
     ex->stage = REQUEST_DISCARD;
@@ -306,9 +309,9 @@ static void discard_body(struct exchange *ex, enum err err)
     inflight_set(ex, 0);
 }
 
-/* Reserves memory for the whole Content-Length once BODY_RESERVE_AFTER_BYTES have arrived. Growing the buffer gradually
- * would copy a large body several times and delay other requests. Reserving at the start would let a client claim
- * memory without sending anything. */
+/* Call this before appending len bytes to the body. If the buffer must grow, and BODY_RESERVE_AFTER_BYTES have arrived,
+ * grows it to the whole Content-Length. Growing it gradually would copy a large body several times and delay other
+ * requests. Reserving at the start would let a client claim memory without sending anything. */
 static void reserve_body(struct exchange *ex, size_t len)
 {
     struct buf *body = &ex->body_buf;
@@ -347,15 +350,14 @@ static enum err collect_body(struct exchange *ex, const char *data, size_t len)
     if (ex->received_bytes > max)
         return why_set(&ex->req.refusal_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %" PRIu64,
                        max);
-    /* All requests share a memory limit. Raise this request's share to the size of its body so far. Once the bytes are
-     * stored, inflight_set records what the body really uses. */
+    /* Count the body so far towards the memory limit of all requests, before allocating anything for it. */
     enum err err = inflight_raise_to(ex, ex->received_bytes, &ex->req.refusal_why);
     if (err != OK)
         return err;
 
     reserve_body(ex, len);
     buf_append(&ex->body_buf, data, len);
-    inflight_set(ex, ex->body_buf.len);
+    inflight_set(ex, ex->body_buf.len); /* only the stored bytes count, not the spare capacity */
     return OK;
 }
 
@@ -372,7 +374,7 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
     if (ex->stage == REQUEST_BODY) {
         enum err err = collect_body(ex, data, len);
         if (err != OK)
-            discard_body(ex, err);
+            refuse_during_body(ex, err);
     }
 
     /* Give up on a refused request whose body goes on for too long. An accepted body never gets this large, because
@@ -386,13 +388,13 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
 /* Runs the first handler of a request whose body is complete. */
 static enum MHD_Result on_body_end(struct exchange *ex)
 {
-    ex->req.timed_from_ms = loop_of(ex)->now_ms;
+    ex->req.timeout_start_ms = loop_of(ex)->now_ms;
     if (ex->stage == REQUEST_DISCARD)
         return run_handler(ex, reply_with_refusal);
 
     /* Only OPTIONS passes the checks of the head without a route. */
     if (ex->req.route == NULL)
-        return run_handler(ex, options_run);
+        return run_handler(ex, reply_to_options);
 
     ex->req.refusal = request_read_body(&ex->req, &ex->req.refusal_why);
     return run_handler(ex, ex->req.refusal == OK ? ex->req.route->run : reply_with_refusal);
@@ -402,17 +404,20 @@ static enum MHD_Result on_body_end(struct exchange *ex)
  * refused. */
 static bool can_continue(struct exchange *ex)
 {
+    /* A reader can wait for long, so its token may have been revoked meanwhile. */
     if (ex->req.is_reader)
         ex->req.refusal = access_check_again(&ex->req, &ex->req.refusal_why);
     if (ex->req.refusal != OK)
         return false;
 
-    /* The next handler may build a large reply, so refuse the request if no memory is left; taking 0 bytes checks that.
-     * This is safe only after READ calls, whose answers the exchange frees. The results of other calls are freed by the
-     * next handler, and would leak if a refusal skipped it. A request that may have changed data is not refused either,
-     * because its client must learn the outcome. */
-    bool has_read = ex->req.calls_count > 0 && ex->req.calls[0].kind == NODE_CALL_READ;
-    if (has_read && request_can_drop_reply(&ex->req))
+    /* The next handler may build a large reply, so refuse the request if no memory is left. Raising to 0 bytes only
+     * checks that.
+     *
+     * A refusal skips the next handler, which is harmless only after READ calls: their answers are freed with the
+     * request, while other results must be freed by that handler. And request_can_drop_reply excludes requests that may
+     * have changed data, whose clients must learn the outcome. */
+    bool has_waited_for_reads = ex->req.calls_count > 0 && ex->req.calls[0].kind == NODE_CALL_READ;
+    if (has_waited_for_reads && request_can_drop_reply(&ex->req))
         ex->req.refusal = inflight_raise_to(ex, 0, &ex->req.refusal_why);
     return ex->req.refusal == OK;
 }
@@ -454,7 +459,7 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
 
         /* Try the next handler's queries on the cache. If they need the disk, that handler runs on a worker. */
         exchange_try_cache(ex);
-        return run_handler(ex, ex->next);
+        return run_handler(ex, ex->next_handler);
     case REQUEST_ON_WORKER: /* a worker has run the last handler, so the reply is ready */
         return response_queue(ex);
     case REQUEST_REPLIED:

@@ -29,7 +29,7 @@ static void on_notification(void *arg, const struct node_notification *notificat
         if (has_readers_to_resume)
             mailbox_wake(&loop->mailbox);
         else
-            mailbox_deliver(&loop->mailbox); /* wakes the loop only if its mailbox has items */
+            mailbox_wake_if_needed(&loop->mailbox); /* wakes the loop only if its mailbox has items */
     }
 }
 

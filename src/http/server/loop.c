@@ -53,7 +53,7 @@ static void continue_after_worker(struct exchange *ex)
      * REQUEST_REPLIED) is always resumed: MHD then calls read_stream, which sends the part or starts the stream's
      * wait. */
     bool has_run_handler = ex->stage == REQUEST_ON_WORKER;
-    if (has_run_handler && ex->waits)
+    if (has_run_handler && ex->wants_to_wait)
         suspend_wait(ex);
     else
         suspend_resume(ex);
@@ -88,12 +88,12 @@ static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms
     uint64_t left_ms = next_ms > loop->now_ms ? next_ms - loop->now_ms : 0;
     int timeout_ms = next_ms == 0 ? -1 : (int)left_ms;
     /* Do not block if there is work. mailbox_fall_asleep tells other threads that they must wake this loop, until
-     * mailbox_wake_up. It returns false if mail has already arrived. */
+     * mailbox_mark_awake. It returns false if mail has already arrived. */
     if (has_work_left || !mailbox_fall_asleep(&loop->mailbox))
         timeout_ms = 0;
 
     int count = epoll_wait(loop->poll_fd, events, EVENTS_MAX, timeout_ms);
-    mailbox_wake_up(&loop->mailbox);
+    mailbox_mark_awake(&loop->mailbox);
     loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
 
     /* Each event names its source:
@@ -115,7 +115,7 @@ static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms
 static void wait_for_work(struct loop *loop)
 {
     /* A busy loop checks at most once per millisecond, which saves system calls. */
-    bool has_work_left = !list_is_empty(&loop->busy_daemons);
+    bool has_work_left = !list_is_empty(&loop->scheduled_daemons);
     if (has_work_left && loop->polled_ms == loop->now_ms)
         return;
     loop->polled_ms = loop->now_ms;
@@ -160,7 +160,7 @@ static bool can_end(struct loop *loop)
 
     /* `waiting` counts the requests that other threads have yet to return. A thread pushes the request into the
      * mailbox before it decrements `waiting`, so checking in the other order could miss the request. */
-    if (atomic_load(&loop->mailbox.waiting) != 0 || !mailbox_is_empty(&loop->mailbox))
+    if (atomic_load(&loop->mailbox.expected_count) != 0 || !mailbox_is_empty(&loop->mailbox))
         return false;
     if (!list_is_empty(&loop->sleepers) || !watch_is_empty(&loop->watch))
         return false;
@@ -225,7 +225,7 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
         list_init(&loop->lobbies[i].connections);
     list_init(&loop->opening);
     list_init(&loop->daemons);
-    list_init(&loop->busy_daemons);
+    list_init(&loop->scheduled_daemons);
     watch_init(&loop->watch, &http->shared);
     loop->start_queue_tail = &loop->start_queue; /* the tail pointer of an empty queue */
 

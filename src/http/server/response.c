@@ -79,8 +79,8 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     if (ex->req.status == 405 || ex->req.status == 204) /* 204 is the reply to OPTIONS */
         ok &= add_header(response, MHD_HTTP_HEADER_ALLOW, ex->allow);
 
-    for (uint32_t i = 0; i < ex->req.extra_count; i++)
-        ok &= add_header(response, ex->req.extra[i].name, ex->req.extra[i].value);
+    for (uint32_t i = 0; i < ex->req.extra_headers_count; i++)
+        ok &= add_header(response, ex->req.extra_headers[i].name, ex->req.extra_headers[i].value);
     struct cors_header cors[CORS_HEADERS_MAX];
     uint32_t cors_count = cors_headers(&loop_of(ex)->http->cors, &ex->req, cors);
     for (uint32_t i = 0; i < cors_count; i++)
@@ -152,7 +152,7 @@ enum stream_next response_write_part(struct exchange *ex)
     struct why why;
     buf_clear(&ex->req.out);
     ex->streamed = 0;
-    ex->waits = false; /* the callback sets it if it asks to wait */
+    ex->wants_to_wait = false; /* the callback sets it if it asks to wait */
 
     /* The operator may have revoked the client's access token since the last part. Then the stream ends. A download of
      * raw bytes ends with a broken connection, so that the client does not take it for complete. */
@@ -191,7 +191,7 @@ static void suspend_stream(struct exchange *ex)
 {
     /* Only a wait for changes has an end time. */
     bool waits_for_calls = ex->wake_ms == 0;
-    assert(ex->waits && (waits_for_calls || ex->watches));
+    assert(ex->wants_to_wait && (waits_for_calls || ex->wakes_on_change));
     connection_set_deadline(ex, 0);
     MHD_suspend_connection(connection_of(ex)->handle);
     if (waits_for_calls)
@@ -309,7 +309,7 @@ static void make_event_source_retry(struct exchange *ex)
     /* Drop the headers that belonged to the error. */
     ex->req.retry_after = NULL;
     ex->req.has_applied_index = false;
-    ex->req.extra_count = 0;
+    ex->req.extra_headers_count = 0;
     reply_header(&ex->req, "Cache-Control", "no-store");
 }
 

@@ -54,7 +54,7 @@ struct listen_socket {
 struct daemon {
     struct loop *loop;         /* borrowed */
     struct MHD_Daemon *handle; /* owned */
-    struct list link, busy_link;
+    struct list link, scheduled_link;
     uint32_t connections_count;
 };
 
@@ -72,8 +72,8 @@ struct connection {
     uint64_t paused_timeout_ms;    /* on a worker: the time that was left until the deadline; 0: no deadline */
     char remote[LISTEN_REMOTE_SIZE];
     struct place place;
-    bool is_closing; /* no longer counted; the library is about to close it */
-    bool is_watched; /* the socket is registered in loop->hangups_fd */
+    bool is_closing;       /* no longer counted; the library is about to close it */
+    bool is_in_hangups_fd; /* the loop watches the socket for a disconnect */
     bool has_hung_up;
     struct exchange exchange;
 };
@@ -81,7 +81,7 @@ struct connection {
 struct loop {
     struct http *http; /* borrowed */
     /* All daemons of the loop, and those that are scheduled to run. daemon.c explains why there are several */
-    struct list daemons, busy_daemons;
+    struct list daemons, scheduled_daemons;
     struct thread thread;
     int poll_fd;    /* owned; -1: none */
     int daemons_fd; /* owned; epoll descriptor for all daemons but the first */
@@ -155,7 +155,7 @@ struct daemon *daemon_choose(struct loop *loop);
 void daemon_schedule(struct daemon *daemon);
 /* Schedules the daemons that have events on their sockets. Call it when daemons_fd is readable. */
 void daemons_schedule_ready(struct loop *loop);
-/* Runs the scheduled daemons. Those that have more to do stay in loop->busy_daemons. */
+/* Runs the scheduled daemons. Those that have more to do stay in loop->scheduled_daemons. */
 void daemons_run(struct loop *loop);
 
 /* ---- connection.c ---------------------------------------------------------------------------- */

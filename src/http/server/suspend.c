@@ -6,7 +6,7 @@
  * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
  * sets the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is
  * written one part at a time. A worker is a thread for slow handlers; the disk-read threads are the workers that may
- * wait for the disk. Sleepers are requests that wait until a time. mailbox->waiting counts the requests that other
+ * wait for the disk. Sleepers are requests that wait until a time. mailbox->expected_count counts the requests that other
  * threads have yet to return. */
 #include <string.h>
 
@@ -49,7 +49,7 @@ static void start_calls(struct exchange *ex)
     /* Count one call too many until the count_call_ended below, so that the request cannot return to its loop before
      * all its calls are started. */
     atomic_store(&ex->open_calls, ex->req.calls_count + 1);
-    atomic_fetch_add(&ex->mailbox->waiting, 1);
+    atomic_fetch_add(&ex->mailbox->expected_count, 1);
 
     for (uint32_t i = 0; i < ex->req.calls_count; i++) {
         struct node_call *call = &ex->req.calls[i];
@@ -121,7 +121,7 @@ void suspend_wait(struct exchange *ex)
     bool waits_for_calls = ex->wake_ms == 0; /* the other two waits always have an end time */
     if (waits_for_calls)
         suspend_for_calls(ex);
-    else if (ex->watches)
+    else if (ex->wakes_on_change)
         suspend_for_changes(ex);
     else
         list_append(&loop_of(ex)->sleepers, &ex->wake_link);
@@ -139,7 +139,7 @@ void suspend_for_worker(struct exchange *ex)
     connection->deadline_ms = 0;
 
     MHD_suspend_connection(connection_of(ex)->handle);
-    atomic_fetch_add(&ex->mailbox->waiting, 1);
+    atomic_fetch_add(&ex->mailbox->expected_count, 1);
     struct http *http = connection->loop->http;
     /* A handler asks for a disk-read thread with is_long. The server sets needs_disk for a read of the store. */
     bool may_wait_for_disk = ex->req.is_long || ex->needs_disk;
@@ -159,17 +159,17 @@ static void run_next_step(struct exchange *ex)
         ex->part_next = response_write_part(ex); /* whether the stream continues, waits or ends */
         ex->has_part = true;
     } else {
-        ex->next(&ex->req);
+        ex->next_handler(&ex->req);
 
         /* If the handler has started neither a wait nor a stream, the reply is complete. If the client asked for
          * `?pretty`, indent it here, so that the event loop need not. */
-        if (!ex->waits && ex->stream_more == NULL)
+        if (!ex->wants_to_wait && ex->stream_more == NULL)
             response_indent(ex);
     }
 
-    /* ex->answers holds query results that the event loop may have read in advance. They were valid only for this
+    /* ex->cached_answers holds query results that the event loop may have read in advance. They were valid only for this
      * step. */
-    ex->answers = NULL;
+    ex->cached_answers = NULL;
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);
 }
@@ -212,7 +212,7 @@ void suspend_refuse_overdue(struct loop *loop)
 
         /* Do the worker's job here, with a handler that only sets the error and so cannot block. The request may belong
          * to another event loop; run_next_step returns it to that one. */
-        ex->next = refuse_overdue;
+        ex->next_handler = refuse_overdue;
         run_next_step(ex);
     }
 }

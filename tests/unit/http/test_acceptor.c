@@ -72,9 +72,9 @@ START_TEST(addresses)
     ck_assert(is_one("2001:db8:1:2::1", "2001:db8:1:2:ffff::9"));
     ck_assert(!is_one("2001:db8:1:2::1", "2001:db8:1:3::1"));
     address_limits_init(&limits);
-    struct address *first = address_limits_add(&limits, key_of("10.0.0.1"));
-    ck_assert_ptr_eq(address_limits_add(&limits, key_of("10.0.0.1")), first);
-    struct address *second = address_limits_add(&limits, key_of("10.0.0.2"));
+    struct address *first = address_limits_acquire(&limits, key_of("10.0.0.1"));
+    ck_assert_ptr_eq(address_limits_acquire(&limits, key_of("10.0.0.1")), first);
+    struct address *second = address_limits_acquire(&limits, key_of("10.0.0.2"));
     ck_assert_ptr_ne(second, first);
     address_limits_release(&limits, first);
     address_limits_release(&limits, second);

@@ -80,11 +80,11 @@ START_TEST(added_items_wake_when_they_are_delivered)
     struct letter a, b;
     ck_assert_int_eq(mailbox_init(&mailbox, NULL), OK);
     ck_assert(mailbox_fall_asleep(&mailbox));
-    mailbox_deliver(&mailbox); /* it is empty */
+    mailbox_wake_if_needed(&mailbox); /* it is empty */
     mailbox_add(&mailbox, &a.item);
     mailbox_add(&mailbox, &b.item);
     ck_assert(!has_event(0));
-    mailbox_deliver(&mailbox);
+    mailbox_wake_if_needed(&mailbox);
     ck_assert(has_event(0));
     mailbox_done(&mailbox);
 }
@@ -103,7 +103,7 @@ START_TEST(many_senders)
     while (got < SENDERS * ITEMS) {
         if (mailbox_fall_asleep(&mailbox))
             ck_assert_msg(has_event(10000), "a push was slept through after %u", got);
-        mailbox_wake_up(&mailbox);
+        mailbox_mark_awake(&mailbox);
         for (struct mailbox_item *item = mailbox_take(&mailbox); item != NULL; item = item->next) {
             struct letter *letter = CONTAINER_OF(item, struct letter, item);
             ck_assert_uint_eq(letter->number, next[letter->sender]++);

@@ -41,7 +41,7 @@ struct address_key address_key_of(const struct sockaddr *address)
     return ret;
 }
 
-struct address *address_limits_add(struct address_limits *limits, struct address_key key)
+struct address *address_limits_acquire(struct address_limits *limits, struct address_key key)
 {
     struct bytes bytes = bytes_of(key.bytes, sizeof(key.bytes));
     mutex_lock(&limits->lock);

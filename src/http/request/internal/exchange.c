@@ -105,15 +105,15 @@ void exchange_try_cache(struct exchange *ex)
     if (!ex->needs_disk)
         return;
 
-    /* Try the cache only if that is quick: the handler has not announced long work (is_long), and has made one call
-     * with few queries. A single call is in req->call; several calls are in a separate array, and `count` is then not
-     * used. */
+    /* Try the cache only if that is quick: the handler has not announced long work (is_long), and has made a single
+     * call, req->call, with few queries. */
     uint32_t count = req->call.read.queries_count;
     bool is_single_call = req->calls == &req->call;
     if (req->is_long || !is_single_call || count > EXCHANGE_ANSWERS_MAX)
         return;
 
-    /* If any row is not in memory, give up: needs_disk stays set, and a disk-read thread runs all queries. */
+    /* node_try_ask returns ERR_WOULD_WAIT if a query needs the disk. Give up then: needs_disk stays set, and a
+     * disk-read thread runs all queries. Any other error is saved for the handler, like an answer. */
     struct local_answer *answers = arena_alloc(&req->arena, count * sizeof(*answers));
     for (uint32_t i = 0; i < count; i++) {
         answers[i].why.err = OK;
@@ -123,7 +123,7 @@ void exchange_try_cache(struct exchange *ex)
             return;
     }
 
-    ex->answers = answers;
+    ex->cached_answers = answers;
     ex->needs_disk = false;
 }
 
@@ -163,8 +163,8 @@ void exchange_free_all_but_reply(struct exchange *ex)
     free_if_large(&ex->body_buf);
     arena_done(&ex->scratch);
     free_remote_answers(ex);
-    ex->reserved_bytes = 0; /* ends the reservation of request_reserve */
-    if (ex->req.arena.used <= HTTP_KEPT_BYTES)
+    ex->reserved_bytes = 0;                    /* ends the reservation of request_reserve */
+    if (ex->req.arena.used <= HTTP_KEPT_BYTES) /* a small arena is kept for the next request */
         return;
 
     /* The arena is large. Replace it by a new one that has only the strings for the access log and the audit log. */
@@ -222,11 +222,11 @@ void exchange_give_back(struct exchange *ex, uint32_t kind)
     ex->mail.kind = kind;
     mailbox_add(mailbox, &ex->mail);
 
-    /* Adding an item does not wake the event loop; mailbox_deliver does. Skip that for a request whose calls have
-     * ended. The node ends many calls in a row, and then wakes each loop once (on_notification in server/http.c). */
+    /* Adding an item does not wake the event loop. A worker wakes it here. For MAIL_ANSWERED, the node does so later:
+     * it ends many calls in a row, and then wakes each loop once (on_notification in server/http.c). */
     if (kind != MAIL_ANSWERED)
-        mailbox_deliver(mailbox);
+        mailbox_wake_if_needed(mailbox);
 
     /* This must come last: a stopping loop may free its mailbox as soon as it expects no more requests back. */
-    atomic_fetch_sub(&mailbox->waiting, 1);
+    atomic_fetch_sub(&mailbox->expected_count, 1);
 }

@@ -64,13 +64,13 @@ struct exchange {
     uint64_t received_bytes, max_discarded_bytes, sent_bytes; /* of the bodies */
 
     /* waiting */
-    bool waits; /* set by the request_wait functions, cleared before `next` runs */
-    request_handler *next;
+    bool wants_to_wait; /* set by the request_wait functions, cleared before next_handler runs */
+    request_handler *next_handler;
     atomic_uint open_calls;
     /* monotonic time at which the wait ends; 0: the request waits for calls */
     uint64_t wake_ms;
-    uint64_t first_poll_ms;                   /* time of the first request_wait_seen; 0: none */
-    bool watches;                             /* the wait also ends when a channel or slot in `interests` changes */
+    uint64_t first_poll_ms;                   /* time of the first request_poll_again; 0: none */
+    bool wakes_on_change;                     /* the wait also ends when a channel or slot in `interests` changes */
     const struct request_interest *interests; /* borrowed */
     uint32_t interests_count;
     struct request_interest own_interest; /* storage for request_wait_applied */
@@ -82,7 +82,7 @@ struct exchange {
     bool needs_disk;          /* the next handler, or the next part of a stream, must run on a disk-read thread */
     bool is_on_worker;        /* the handler is running on a worker thread now, of either pool */
     /* in arena: the answers that exchange_try_cache has read for req.call, valid only for the next handler; or NULL */
-    struct local_answer *answers;
+    struct local_answer *cached_answers;
     struct list wake_link;
     struct mailbox_item mail; /* sent to the loop when all calls have ended, or a worker is done */
 
@@ -126,7 +126,7 @@ void exchange_free_answer(struct exchange *ex, struct node_call *call);
  *
  * A handler that reads this node's store may have to wait for the disk, so this function sets ex->needs_disk, which
  * sends the handler to a disk-read thread. But small queries are first tried on the cache. If that answers them all,
- * the handler stays on the event loop, and gets the results from ex->answers. */
+ * the handler stays on the event loop, and gets the results from ex->cached_answers. */
 void exchange_try_cache(struct exchange *ex);
 /* Returns the bytes in use for the body, the handler and the reply. */
 uint64_t exchange_memory(const struct exchange *ex);

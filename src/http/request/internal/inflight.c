@@ -7,19 +7,17 @@
  *
  * Terms: An exchange is a request together with the server's state for it. An operator is a caller with the role
  * `admin` or `metrics`. The share of an address is the part of a limit that one client address may use. The excess
- * of an address is what it uses above its share. To take memory is to count it for a request, if the limit allows;
- * nothing is allocated here. */
+ * of an address is what it uses above its share. Memory is only counted here, not allocated. */
 #include "http/request/internal/inflight.h"
 
 #include <inttypes.h>
 
 #include "http/request/limits.h"
 
-/* Call this when the memory of the request's address has changed. Updates the excess of that address, and the server's
- * total of all excesses, which take_shared needs.
+/* Recomputes by how much the request's address exceeds its share, and applies the change to the server's total for all
+ * addresses. Call it after changing address->bytes.
  *
- * Another thread may change the memory of the same address meanwhile. The loop then repeats, so that an outdated excess
- * does not stay. */
+ * If another thread changes address->bytes meanwhile, the stored excess may be outdated, so the loop repeats. */
 static void update_excess(struct exchange *ex)
 {
     struct address *address = ex->address;
@@ -30,7 +28,7 @@ static void update_excess(struct exchange *ex)
         uint64_t excess = bytes - MIN(bytes, share);
         uint64_t old = atomic_exchange(&address->excess_bytes, excess);
         if (excess != old)
-            atomic_fetch_add(&ex->req.http->excess_bytes, excess - old);
+            atomic_fetch_add(&ex->req.http->excess_bytes, excess - old); /* wraps around to subtract */
     } while (atomic_load(&address->bytes) != bytes);
 }
 
@@ -98,7 +96,7 @@ static enum err refuse_shared(const char *who, uint64_t used, uint64_t max, cons
 /* Raises the memory that is counted for a client's request to a total of `bytes`. That must fit into two limits: the
  * server's budget, `http.max_inflight_bytes`, and the share of the client's address. Returns ERR_BUSY, and counts
  * nothing, if it does not. */
-static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why)
+static enum err raise_in_shared_budget(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     struct http_shared *http = ex->req.http;
     uint64_t max = HTTP_TUNED(http, max_inflight_bytes);
@@ -126,7 +124,7 @@ static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why
 }
 
 /* inflight_raise_to for a request without a valid token. All such requests share one small budget. */
-static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *why)
+static enum err raise_for_anonymous(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     uint64_t others_bytes;
     if (raise_sum(&ex->req.http->anonymous_bytes, ex->counted_bytes, bytes, HTTP_ANONYMOUS_BYTES,
@@ -136,13 +134,14 @@ static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *
                    others_bytes, HTTP_ANONYMOUS_BYTES);
 }
 
-/* inflight_raise_to for an operator. */
-static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct why *why)
+/* Raises the memory that is counted for an operator's request to a total of `bytes`. Returns ERR_BUSY if that fits into
+ * neither the operators' budget nor the one shared with clients. An operator's memory always counts in the sums of both
+ * budgets, whichever has allowed it. */
+static enum err raise_for_operator(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     uint64_t others_bytes, added_bytes = MAX(bytes, ex->counted_bytes) - ex->counted_bytes;
 
-    /* Operators have a separate budget. Memory from it also counts in the shared sums, but is not subject to
-     * their limits. */
+    /* If it fits into the operators' budget, the shared limits do not apply. */
     if (raise_sum(&ex->req.http->operator_bytes, ex->counted_bytes, bytes, HTTP_OPERATOR_BYTES,
                   /* may_exceed_if_alone */ false, &others_bytes)) {
         add_to_shared(ex, added_bytes);
@@ -150,7 +149,7 @@ static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct wh
     }
 
     /* Beyond that budget, an operator competes with the clients. */
-    enum err err = take_shared(ex, bytes, why);
+    enum err err = raise_in_shared_budget(ex, bytes, why);
     if (err == OK)
         atomic_fetch_add(&ex->req.http->operator_bytes, added_bytes);
     return err;
@@ -160,11 +159,11 @@ enum err inflight_raise_to(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     enum err err;
     if (ex->caller_kind == CALLER_ANONYMOUS)
-        err = take_anonymous(ex, bytes, why);
+        err = raise_for_anonymous(ex, bytes, why);
     else if (ex->caller_kind == CALLER_OPERATOR)
-        err = take_for_operator(ex, bytes, why);
+        err = raise_for_operator(ex, bytes, why);
     else
-        err = take_shared(ex, bytes, why);
+        err = raise_in_shared_budget(ex, bytes, why);
 
     if (err == OK)
         ex->counted_bytes = MAX(bytes, ex->counted_bytes);

@@ -47,7 +47,7 @@ void mailbox_add(struct mailbox *mailbox, struct mailbox_item *item)
 
 /* No wake-up can be lost. The producer adds items and then checks whether the owner sleeps. The owner announces its
  * sleep and then checks for items. With sequentially consistent atomics, at least one of them sees the other. */
-void mailbox_deliver(struct mailbox *mailbox)
+void mailbox_wake_if_needed(struct mailbox *mailbox)
 {
     if (!mailbox_is_empty(mailbox) && atomic_exchange(&mailbox->is_asleep, false))
         mailbox_wake(mailbox);
@@ -56,7 +56,7 @@ void mailbox_deliver(struct mailbox *mailbox)
 void mailbox_push(struct mailbox *mailbox, struct mailbox_item *item)
 {
     mailbox_add(mailbox, item);
-    mailbox_deliver(mailbox);
+    mailbox_wake_if_needed(mailbox);
 }
 
 struct mailbox_item *mailbox_take(struct mailbox *mailbox)
@@ -85,11 +85,11 @@ bool mailbox_fall_asleep(struct mailbox *mailbox)
     atomic_store(&mailbox->is_asleep, true);
     if (mailbox_is_empty(mailbox))
         return true;
-    mailbox_wake_up(mailbox);
+    mailbox_mark_awake(mailbox);
     return false;
 }
 
-void mailbox_wake_up(struct mailbox *mailbox)
+void mailbox_mark_awake(struct mailbox *mailbox)
 {
     atomic_store_explicit(&mailbox->is_asleep, false, memory_order_relaxed);
 }

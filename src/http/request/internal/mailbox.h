@@ -20,7 +20,7 @@ struct mailbox {
     _Atomic(struct mailbox_item *) newest;
     atomic_bool is_asleep;
     /* Number of items that other threads have yet to push. Each thread decrements it after its push. */
-    atomic_uint waiting;
+    atomic_uint expected_count;
     int fd; /* owned; -1: none */
 };
 
@@ -30,19 +30,19 @@ void mailbox_done(struct mailbox *mailbox); /* does not free queued items */
 /* Passes item to the owner of the mailbox. The caller must not use it afterwards. */
 void mailbox_push(struct mailbox *mailbox, struct mailbox_item *item);
 /* The two halves of mailbox_push, so that many items cost one wake-up. A sleeping owner does not see added items
- * until mailbox_deliver. */
+ * until mailbox_wake_if_needed. */
 void mailbox_add(struct mailbox *mailbox, struct mailbox_item *item);
-void mailbox_deliver(struct mailbox *mailbox);
+void mailbox_wake_if_needed(struct mailbox *mailbox);
 /* Ends the owner's current or next sleep, for example after setting a flag that it checks. */
 void mailbox_wake(struct mailbox *mailbox);
 /* Removes and returns all items, oldest first, or NULL. */
 struct mailbox_item *mailbox_take(struct mailbox *mailbox);
 bool mailbox_is_empty(const struct mailbox *mailbox);
-/* Announces that the owner is about to wait for fd; call mailbox_wake_up afterwards. Returns false if there are
+/* Announces that the owner is about to wait for fd; call mailbox_mark_awake afterwards. Returns false if there are
  * items, in which case the owner must not block. */
 bool mailbox_fall_asleep(struct mailbox *mailbox);
 
 /* Announces that the owner no longer waits, so that other threads need not wake it. */
-void mailbox_wake_up(struct mailbox *mailbox);
+void mailbox_mark_awake(struct mailbox *mailbox);
 
 #endif
