@@ -42,7 +42,7 @@ struct server_attempt {
     const struct client_request *request; /* borrowed */
     struct client_reply *reply;           /* borrowed */
     CURL *curl;                           /* borrowed */
-    bool is_sent;                         /* the request may have reached the server */
+    unsigned sends_count;                 /* how many copies of the request may have reached the server */
     bool is_too_large;                    /* the body of the reply exceeds BODY_MAX_BYTES */
     bool has_streamed;                    /* a part of the reply was passed to on_data */
 };
@@ -188,7 +188,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
     return len;
 }
 
-/* Called by libcurl just before it sends the request. Sets is_sent, because from now on the server may apply the
+/* Called by libcurl just before it sends the request. Counts that, because from now on the server may apply the
  * request. If a reused connection turns out to be dead, libcurl connects again by itself, and calls this a second
  * time. The server might then apply a write twice, so abort unless repeating is harmless. */
 static int on_before_send(void *arg, char *remote_ip, char *local_ip, int remote_port, int local_port)
@@ -200,9 +200,9 @@ static int on_before_send(void *arg, char *remote_ip, char *local_ip, int remote
     (void)local_port;
 
     bool is_harmless = attempt->request->may_repeat || attempt->request->method == CLIENT_GET;
-    if (attempt->is_sent && !is_harmless)
+    if (attempt->sends_count > 0 && !is_harmless)
         return CURL_PREREQFUNC_ABORT;
-    attempt->is_sent = true;
+    attempt->sends_count++;
     return CURL_PREREQFUNC_OK;
 }
 
@@ -357,6 +357,17 @@ static void record_503(struct client_reply *reply, struct client_reply *first_50
     buf_append_bytes(&first_503->body, buf_bytes(&reply->body));
 }
 
+/* Returns libcurl's code for a missing reply. Keeps the reason for the 503 in client->error, for the user to see. */
+static CURLcode treat_503_as_lost_reply(struct client *client, const struct client_reply *reply)
+{
+    struct buf problem = BUF_INIT;
+    client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
+    (void)snprintf(client->error, sizeof(client->error), "a reply was lost, and the retry got %s",
+                   buf_string(&problem));
+    buf_done(&problem);
+    return CURLE_GOT_NOTHING;
+}
+
 /* Tries the servers in turn until one answers with a status other than 503. The first 503 reply is saved in *first_503,
  * so that client_call can return it if no server does better.
  *
@@ -397,6 +408,10 @@ static enum err try_servers(struct client *client, const struct client_request *
         if (attempt.is_too_large)
             return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
 
+        /* A 503 covers only the last copy of a write. An earlier copy, whose reply was lost, may have been applied. */
+        if (code == CURLE_OK && attempt.sends_count > 1 && request->method != CLIENT_GET)
+            code = treat_503_as_lost_reply(client, reply);
+
         /* This server has replied 503. It has not applied the request, so try the next one. */
         if (code == CURLE_OK) {
             record_503(reply, first_503);
@@ -405,13 +420,13 @@ static enum err try_servers(struct client *client, const struct client_request *
 
         /* This server has not replied. Keep the error of the first such server, with one exception: if that error is
          * ERR_IO ("never sent") and this attempt has sent the request, ERR_IO is no longer true. */
-        record_fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &attempt_error);
+        record_fault(client, reply, attempt.sends_count > 0 ? err_if_sent : ERR_IO, code, &attempt_error);
         bool is_first_error = error_to_return.text[0] == '\0';
-        if (is_first_error || (error_to_return.err == ERR_IO && attempt.is_sent))
+        if (is_first_error || (error_to_return.err == ERR_IO && attempt.sends_count > 0))
             error_to_return = attempt_error;
 
         /* The server may have applied the request, so the next one gets it only if the caller allows that. */
-        if (attempt.is_sent && !request->may_repeat)
+        if (attempt.sends_count > 0 && !request->may_repeat)
             break;
     }
 

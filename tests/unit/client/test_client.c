@@ -289,6 +289,41 @@ START_TEST(test_harmless_write_is_repeated_on_a_dead_connection)
 }
 END_TEST
 
+/* Gives the replies of a list in turn. NULL closes the connection. */
+static const char *answer_in_turn(const char *request, void *arg)
+{
+    const char ***next = arg;
+    (void)request;
+    return *(*next)++;
+}
+
+/* A 503 for the second copy of a write says nothing about the first copy. A read still gets the 503. */
+START_TEST(test_refusal_after_a_lost_reply)
+{
+    const char *const losses[] = {"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n", NULL};
+    for (size_t i = 0; i < ARRAY_LEN(losses); i++) {
+        const char *replies[] = {OK_REPLY, losses[i], BUSY_REPLY, losses[i], BUSY_REPLY};
+        const char **next = replies;
+        struct unit_server *server = unit_server_start(answer_in_turn, &next);
+        struct client *client = client_of(unit_server_url(server), NULL);
+        struct client_reply reply;
+        struct why why = {0};
+        client_reply_init(&reply);
+
+        const struct client_request request = post(true);
+        ck_assert_int_eq(client_call(client, &request, &reply, NULL), OK);
+        ck_assert_int_eq(client_call(client, &request, &reply, &why), ERR_OUTCOME_UNKNOWN);
+        ck_assert_ptr_nonnull(strstr(why.text, "503: busy"));
+        ck_assert_int_eq(client_call(client, &get, &reply, NULL), OK);
+        ck_assert_int_eq(reply.status, 503);
+
+        client_reply_done(&reply);
+        client_free(client);
+        unit_server_stop(server);
+    }
+}
+END_TEST
+
 /* Sends one valid chunk, and then an invalid one. */
 static const char *answer_broken_stream(const char *request, void *arg)
 {
@@ -334,6 +369,6 @@ Suite *suite_client(void)
                       test_unreachable_server, test_next_server, test_faults_of_all_servers, test_unknown_outcome,
                       test_append_is_not_repeated_on_a_dead_connection,
                       test_write_without_a_body_is_not_repeated_on_a_dead_connection,
-                      test_harmless_write_is_repeated_on_a_dead_connection,
+                      test_harmless_write_is_repeated_on_a_dead_connection, test_refusal_after_a_lost_reply,
                       test_broken_stream_is_reported_after_a_refusal);
 }
