@@ -13,8 +13,9 @@
  * its rows are replaced.
  *
  * The next step follows from the table and the configuration alone, so a new leader continues where the last
- * one stopped. A node moves at most MOVES_MAX slots at a time. A node that is draining (being relieved of its
- * leaderships) or leaving the cluster transfers its leaderships.
+ * one stopped. A node begins no move while it counts MOVES_MAX moves among the lower-numbered slots that it leads.
+ * Higher-numbered slots are not counted, so more than MOVES_MAX slots can move at a time. A node that is draining
+ * (being relieved of its leaderships) or leaving the cluster transfers its leaderships.
  *
  * Terms:
  *   - slot: a shard of the data, with its own Raft group (struct group). Its Raft *configuration* lists its voters,
@@ -31,7 +32,7 @@
 #include "wire/config.h"
 
 enum {
-    MOVES_MAX = 4,    /* slots that this node moves at the same time */
+    MOVES_MAX = 4,    /* a move does not begin while this many lower-numbered slots are moving */
     MOVE_LAG_MAX = 64 /* a peer that lacks more entries is not complete */
 };
 
