@@ -291,6 +291,10 @@ static void relay_table_as_non_leader(struct node *node)
         if (!notes->needs_table || !is_other_and_up(node, id))
             continue;
         struct report *report = ensure_report(node, id);
+
+        /* A pending announcement may carry an older table. Keep needs_table set until another can be sent. */
+        if (report->is_pending)
+            continue;
         notes->needs_table = false;
         if (report->revision < revision)
             send_announcement(node, report);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "helpers.h"
+#include "node/members/state.h"
 #include "node/state/node_state.h"
 #include "wire/command.h"
 
@@ -1401,6 +1402,29 @@ START_TEST(a_member_can_be_removed_without_a_time)
 }
 END_TEST
 
+START_TEST(a_newer_table_is_relayed_after_a_pending_announcement)
+{
+    struct world *world = member_world(3, 3, 1);
+    give_every_node_all_slots(world);
+    node_id leader = world_elect(world, 0), follower = leader % 3 + 1;
+    struct membership *membership = world_node(world, follower)->membership;
+    ck_assert_uint_eq(membership->reports_count, 2);
+    struct report *report = &membership->reports[0];
+    ck_assert(!report->is_pending);
+
+    /* Pretend that the answer to the last announcement arrives only after the table has changed again. */
+    report->is_pending = true;
+    (void)change(world, leader, doing(NODE_MEMBER_DRAIN, follower), NULL);
+    wait_through(world);
+    ck_assert_uint_lt(report->revision, membership->table.revision);
+    report->is_pending = false;
+
+    world_run(world, 2000);
+    ck_assert_uint_eq(report->revision, membership->table.revision);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_member(void)
 {
     Suite *suite = suite_create("member");
@@ -1443,6 +1467,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);
+    tcase_add_test(tcase, a_newer_table_is_relayed_after_a_pending_announcement);
     suite_add_tcase(suite, tcase);
     return suite;
 }
