@@ -511,14 +511,18 @@ void ready_run(struct node *node)
         if (disk_job_is_full(node) || is_out_of_time)
             break;
 
+        /* The group is in `later` already during its updates. They may call group_mark_dirty, which leaves a group
+         * alone if it is in a list. */
         struct group *group = CONTAINER_OF(item, struct group, dirty);
         list_remove(item);
+        list_append(&later, item);
+
         for (int i = 0; i < NODE_UPDATES_MAX && !is_out_of_time && raft_has_update(group->raft); i++) {
             carry_out_update(group);
             is_out_of_time = node_now_us(node) >= end_us;
         }
-        if (raft_has_update(group->raft))
-            list_append(&later, &group->dirty);
+        if (!raft_has_update(group->raft))
+            list_remove(item);
     }
 
     for (struct list *item = list_first(&later); item != NULL; item = list_first(&later)) {

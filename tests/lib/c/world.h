@@ -70,6 +70,10 @@ struct machine {
     int64_t wall_shift_ms;                        /* error of its wall clock */
     uint64_t clock_heard_us[WORLD_NODES_MAX + 1]; /* mono_us + 1 of the last CLOCK frame to this process; 0: none */
 
+    /* Usually no time passes within a turn. To make a turn slow, set these: the monotonic clock then jumps by stall_us
+     * at the readings_until_stall-th reading from now. 0 readings: never. */
+    uint64_t readings_until_stall, stall_us;
+
     uint64_t ballast_bytes; /* 0: there is no ballast file */
     struct buf alarms;      /* owned; the file of alarms */
 

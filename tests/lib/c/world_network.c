@@ -182,7 +182,9 @@ void world_drop_if(struct world *world, bool (*drops)(const struct parcel *parce
 /* ---- struct node_world ------------------------------------------------------------------------ */
 static uint64_t face_mono_us(void *arg)
 {
-    const struct machine *machine = arg;
+    struct machine *machine = arg;
+    if (machine->readings_until_stall > 0 && --machine->readings_until_stall == 0)
+        machine->mono_us += machine->stall_us;
     return machine->world->options.uptime_ms * 1000 + machine->mono_us;
 }
 

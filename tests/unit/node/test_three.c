@@ -518,6 +518,56 @@ START_TEST(a_leader_that_stops_hands_over)
 }
 END_TEST
 
+static bool knows_no_leader(void *node)
+{
+    return ((struct node *)node)->groups[0].leader == 0;
+}
+
+/* The leader dies, and a command waits at each follower for the election. Both followers stall at their n-th reading of
+ * the clock, for longer than a turn may take. Returns false if the commands were done before that reading. */
+static bool elect_with_stall(uint64_t n)
+{
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    node_id followers[2] = {node_after(leader, 3), node_after(node_after(leader, 3), 3)};
+    (void)test_send(world, leader, "x");
+    world_run(world, 500);
+    world_crash(world, leader, MEMDISK_KEEP_ALL);
+    world_report_gone(world, leader);
+
+    /* Until the followers have noticed the loss, they would forward the commands instead of keeping them. */
+    world_cut(world, 0, 0, true);
+    ck_assert(world_run_until(world, 5000, knows_no_leader, world_node(world, followers[0])));
+    ck_assert(world_run_until(world, 5000, knows_no_leader, world_node(world, followers[1])));
+    world_cut(world, 0, 0, false);
+
+    struct test_call calls[2];
+    for (int i = 0; i < 2; i++) {
+        world->machines[followers[i]].readings_until_stall = n;
+        world->machines[followers[i]].stall_us = 150000;
+        ck_assert_int_eq(test_call_command(world, followers[i], &calls[i], 0, test_append("c", "y", NULL), 5000), OK);
+    }
+
+    bool has_stalled = false;
+    for (int i = 0; i < 2; i++) {
+        test_wait(world, &calls[i], 5100);
+        ck_assert_int_eq(calls[i].call.err, OK);
+        test_call_done(&calls[i]);
+        has_stalled |= world->machines[followers[i]].readings_until_stall == 0;
+    }
+    world_free(world);
+    return has_stalled;
+}
+
+START_TEST(a_turn_may_run_out_of_time_anywhere_in_an_election)
+{
+    uint64_t n = 1;
+    while (elect_with_stall(n))
+        n++;
+    ck_assert_uint_gt(n, 10);
+}
+END_TEST
+
 START_TEST(an_operator_transfers_a_leadership)
 {
     node_id leader;
@@ -747,7 +797,7 @@ Suite *suite_three(void)
         a_node_with_a_slow_disk_loses_leadership, a_leader_that_stops_hands_over, an_operator_transfers_a_leadership,
         a_follower_campaigns_soon_after_its_leader_ended, a_node_with_a_damaged_log_has_no_vote,
         a_peer_gets_a_copy_instead_of_a_damaged_entry, a_node_that_returns_learns_the_leader_at_once,
-        the_same_seed_gives_the_same_run, only_members_are_served);
+        the_same_seed_gives_the_same_run, only_members_are_served, a_turn_may_run_out_of_time_anywhere_in_an_election);
     TCase *random = tcase_create("random");
     tcase_set_timeout(random, 120);
     int count = (int)unit_rounds(20);
