@@ -181,7 +181,8 @@ static const struct node_world real_world = {
 };
 
 enum {
-    REAL_LINGER_MS = 50, /* how long a stopping node keeps running to send its last answers to other nodes */
+    REAL_LINGER_MS = 50,    /* how long a stopping node keeps running to send its last answers to other nodes */
+    REAL_STOP_POLL_MS = 10, /* after that, it checks this often whether it may end */
     REAL_START_MIN_FREE_BYTES = 4 * 1024 * 1024 /* with less free disk space, the store is not opened */
 };
 
@@ -241,7 +242,8 @@ static uint64_t next_turn_ms(struct real *real)
 {
     /* Even an idle loop must wake up, to show the watchdog (watch.c) that it does not hang. */
     uint64_t deadline_ms = node_next_deadline_ms(real->node);
-    uint64_t watch_ms = clock_mono_ms() + REAL_WATCH_MS;
+    uint64_t now_ms = clock_mono_ms();
+    uint64_t watch_ms = now_ms + REAL_WATCH_MS;
     uint64_t next_ms = MIN(watch_ms, deadline_ms);
 
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
@@ -249,8 +251,12 @@ static uint64_t next_turn_ms(struct real *real)
         return next_ms;
 
     /* A stop has two steps: the open calls are ended by stop_at_ms, and the loop ends REAL_LINGER_MS after them. */
-    uint64_t next_step_ms = real->calls_ended_ms == 0 ? stop_at_ms : real->calls_ended_ms + REAL_LINGER_MS;
-    return MIN(next_step_ms, next_ms);
+    if (real->calls_ended_ms == 0)
+        return MIN(stop_at_ms, next_ms);
+
+    /* A running job can delay the end beyond that time. Do not return a time in the past, or the loop would spin. */
+    uint64_t end_ms = MAX(real->calls_ended_ms + REAL_LINGER_MS, now_ms + REAL_STOP_POLL_MS);
+    return MIN(end_ms, next_ms);
 }
 
 /* Runs one turn; src/net calls it after it has delivered what has arrived. Returns the time by which it must run

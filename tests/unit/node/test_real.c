@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "helpers.h"
+#include "node/disk/background.h"
 #include "node/real/real.h"
 #include "sys/clock.h"
 #include "sys/file.h"
@@ -758,6 +759,52 @@ START_TEST(a_loop_that_hangs_between_turns_stops_the_node)
 }
 END_TEST
 
+/* A background job that takes half a second, and counts the steps that the loop makes meanwhile. */
+struct long_job {
+    struct node_background_job background;
+    struct real *real;
+    atomic_bool has_begun;
+    uint64_t loop_steps, took_ms;
+};
+
+static void run_long_job(struct node_background_job *background)
+{
+    struct long_job *job = CONTAINER_OF(background, struct long_job, background);
+    uint64_t began_ms = clock_mono_ms();
+    uint64_t steps_before = atomic_load(&job->real->watch.steps);
+    atomic_store(&job->has_begun, true);
+    nap(500);
+    job->loop_steps = atomic_load(&job->real->watch.steps) - steps_before;
+    job->took_ms = clock_mono_ms() - began_ms;
+}
+
+static void end_long_job(struct node_background_job *background)
+{
+    (void)background;
+}
+
+static void submit_long_job(void *arg)
+{
+    struct long_job *job = arg;
+    job->background = (struct node_background_job){
+        .lane = NODE_BACKGROUND_READ, .run = run_long_job, .done = end_long_job, .forget = end_long_job};
+    background_submit(job->real->node, &job->background);
+}
+
+START_TEST(a_stopping_node_sleeps_while_it_waits_for_a_job)
+{
+    char *dir = unit_temp_dir();
+    struct node *node = start(dir);
+    struct long_job job = {.real = node_world_arg(node)};
+    net_post(job.real->loop, submit_long_job, &job);
+    unit_wait_for(atomic_load(&job.has_begun));
+
+    node_stop(node, 0);
+    ck_assert_uint_lt(job.loop_steps, 4 * job.took_ms); /* a loop that spins makes hundreds in each millisecond */
+    free(dir);
+}
+END_TEST
+
 Suite *suite_real(void)
 {
     return UNIT_SUITE("real", 120, four_threads_write_and_all_is_there_after_a_restart, a_node_drains_under_load,
@@ -765,5 +812,6 @@ Suite *suite_real(void)
                       a_node_catches_up_by_delta_and_by_full_install, options_change_under_load,
                       a_start_with_too_little_free_space_is_refused, a_call_that_applies_nothing_is_reported,
                       the_thread_takes_the_jobs_of_a_slow_disk, a_loop_that_hangs_between_turns_stops_the_node,
-                      no_thread_has_a_lower_priority, an_idle_node_does_not_list_its_tables);
+                      no_thread_has_a_lower_priority, an_idle_node_does_not_list_its_tables,
+                      a_stopping_node_sleeps_while_it_waits_for_a_job);
 }
