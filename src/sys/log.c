@@ -640,8 +640,9 @@ static void report_dropped(const char *time)
     bool is_stuck = writer.is_stuck; /* if stderr is blocked, the report would be dropped too */
     mutex_unlock(&writer.lock);
 
-    uint64_t dropped_now = atomic_load(&dropped_lines);
+    /* Both counts only grow. Read in this order, `reported` cannot exceed dropped_now. */
     uint64_t reported = atomic_load(&reported_dropped_lines);
+    uint64_t dropped_now = atomic_load(&dropped_lines);
     if (is_stuck || dropped_now == reported)
         return;
 
