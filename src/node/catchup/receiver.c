@@ -468,10 +468,9 @@ static void receive_rows_chunk(struct group *group, const struct chunk *chunk, n
     if (number < receiver->next_to_receive)
         return; /* a duplicate */
 
-    /* Accept only the next chunk. To limit memory, drop even that one if too many wait for the disk thread; the log
-     * gives the same reason for both cases. */
+    /* Accept only the next chunk. To limit memory, drop even that one if too many wait for the disk thread. */
     if (number > receiver->next_to_receive || receiver->pending_ops > NODE_CATCHUP_CREDITS) {
-        drop_chunk(group, chunk, from, "an earlier chunk is missing");
+        drop_chunk(group, chunk, from, "an earlier chunk is missing or not yet written");
         return; /* receiver_tick fetches it again */
     }
 
