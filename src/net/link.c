@@ -458,7 +458,7 @@ void net_link_open(struct net_link *link)
 
     /* A peer may have joined the cluster so recently that this node's member table lacks it. Such a peer is admitted
      * only to deliver the newer table, so the reader discards frames that are too large to be one. 0 means no limit. */
-    link->reader.skip_above = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
+    link->reader.skip_above_bytes = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
 }
 

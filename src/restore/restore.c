@@ -458,7 +458,7 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
      *   members of the new cluster when they start.
      * - UNUSED is a flag ("1"): the new cluster is not in use yet. While it is set, the node exits if it finds the old
      *   cluster running. */
-    const struct cluster_identity identity = cluster_identity_after(&restore->plan.cluster, &target->cluster);
+    const struct cluster_identity identity = cluster_identity_after_restore(&restore->plan.cluster, &target->cluster);
     cluster_identity_encode_row(&new_identity, &identity, &no_members);
     cluster_identity_encode_row(&old_identity, &restore->plan.cluster, &no_members);
     store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_CLUSTER, buf_bytes(&new_identity));

@@ -88,7 +88,7 @@ void restore_free(struct restore *restore); /* NULL is allowed */
 /* ---- the new cluster -------------------------------------------------------------------------------- */
 struct restore_target {
     uint64_t node_id, incarnation;
-    struct cluster_identity cluster; /* a random number and the time of the restore; see cluster_identity_after */
+    struct cluster_identity cluster; /* a random number and the current time; see cluster_identity_after_restore */
     uint64_t seq_margin;             /* sequence numbers that each channel skips, to avoid reuse; 1 to 2^61 - 1 */
 };
 

@@ -75,19 +75,19 @@ void base64_append(struct buf *buf, struct bytes bytes)
  * each character of the alphabet to its 6 bits, and any other character to NOT_A_DIGIT. */
 static bool decode(struct bytes text, const uint8_t values[256], struct arena *arena, struct bytes *ret)
 {
-    size_t rest = text.len % 4;
-    if (rest == 1) /* one character has too few bits for a byte */
+    size_t tail_len = text.len % 4;
+    if (tail_len == 1) /* one character has too few bits for a byte */
         return false;
 
     /* Decode four characters at a time. NOT_A_DIGIT is a bit that no valid value has. So the values are ORed into
-     * `seen`, and one test at the end finds out whether any character was invalid. */
+     * all_values, and one test at the end finds out whether any character was invalid. */
     size_t max_bytes = text.len / 4 * 3 + 3; /* the whole groups of four, and a partial one */
     uint8_t *out = arena_alloc(arena, max_bytes), *to = out;
     const uint8_t *at = text.data;
-    uint8_t seen = 0;
+    uint8_t all_values = 0;
     for (size_t i = 0; i < text.len / 4; i++, at += 4) {
         uint8_t a = values[at[0]], b = values[at[1]], c = values[at[2]], d = values[at[3]];
-        seen |= a | b | c | d;
+        all_values |= a | b | c | d;
         uint32_t bits = (uint32_t)a << 18 | (uint32_t)b << 12 | (uint32_t)c << 6 | d;
         *to++ = (uint8_t)(bits >> 16);
         *to++ = (uint8_t)(bits >> 8);
@@ -96,19 +96,19 @@ static bool decode(struct bytes text, const uint8_t values[256], struct arena *a
 
     /* The last two or three characters give one or two bytes. The bits that are left over must be zero, so that the
      * same bytes have only one encoding. */
-    if (rest >= 2) {
-        uint8_t a = values[at[0]], b = values[at[1]], c = rest == 3 ? values[at[2]] : 0;
-        seen |= a | b | c;
+    if (tail_len >= 2) {
+        uint8_t a = values[at[0]], b = values[at[1]], c = tail_len == 3 ? values[at[2]] : 0;
+        all_values |= a | b | c;
         uint32_t bits = (uint32_t)a << 18 | (uint32_t)b << 12 | (uint32_t)c << 6;
-        uint32_t unused_bits = rest == 3 ? 0xffu : 0xffffu;
+        uint32_t unused_bits = tail_len == 3 ? 0xffu : 0xffffu;
         if ((bits & unused_bits) != 0)
             return false;
         *to++ = (uint8_t)(bits >> 16);
-        if (rest == 3)
+        if (tail_len == 3)
             *to++ = (uint8_t)(bits >> 8);
     }
 
-    if ((seen & NOT_A_DIGIT) != 0)
+    if ((all_values & NOT_A_DIGIT) != 0)
         return false;
     *ret = bytes_of(out, (size_t)(to - out));
     return true;

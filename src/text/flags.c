@@ -156,19 +156,19 @@ static bool has_suffix_after_dash(const char *name, struct bytes part)
  * one with a similar name. */
 static enum err refuse_unknown_flag(const struct flag *flags, size_t count, const char *word, struct why *why)
 {
-    const char *start = word + strspn(word, "-");
-    struct bytes unknown = bytes_of(start, strcspn(start, "=")), suggestion = BYTES_NONE;
+    const char *after_dashes = word + strspn(word, "-");
+    struct bytes unknown_name = bytes_of(after_dashes, strcspn(after_dashes, "=")), suggestion = BYTES_NONE;
     struct buf names = BUF_INIT;
 
     /* Look for a name with the right ending. Meanwhile, list the names for the search by similarity below. */
     for (size_t i = 0; i < count && suggestion.len == 0; i++) {
         const char *name = flags[i].name;
-        if (has_suffix_after_dash(name, unknown))
+        if (has_suffix_after_dash(name, unknown_name))
             suggestion = bytes_of_string(name);
         buf_printf(&names, "%s ", name);
     }
     if (suggestion.len == 0)
-        suggestion = words_nearest(buf_string(&names), unknown);
+        suggestion = words_nearest(buf_string(&names), unknown_name);
 
     int shown_len = (int)strcspn(word, "="); /* leave the value out of the error: it may be a secret */
     if (suggestion.len == 0)
@@ -196,13 +196,13 @@ static bool may_repeat(const struct flag *flag)
 }
 
 /* Finds the value of a flag that was written without '='. Usually the value is the next word, as in `--output json`.
- * `next` is that word, or NULL at the end of the command line. *ret_takes_next tells the caller whether the word has
- * been used up. *ret_value is NULL if an optional value was left out. */
-static enum err find_value(const struct flag *flag, const char *next, const char **ret_value, bool *ret_takes_next,
-                           struct why *why)
+ * next_word is that word, or NULL at the end of the command line. *ret_uses_next_word tells the caller whether the word
+ * has been used up. *ret_value is NULL if an optional value was left out. */
+static enum err find_value(const struct flag *flag, const char *next_word, const char **ret_value,
+                           bool *ret_uses_next_word, struct why *why)
 {
     *ret_value = NULL;
-    *ret_takes_next = false;
+    *ret_uses_next_word = false;
 
     if (flag->kind == FLAG_SWITCH) {
         *ret_value = "true";
@@ -213,16 +213,16 @@ static enum err find_value(const struct flag *flag, const char *next, const char
         /* An optional value can only be given with '=', so this flag has none. But a user who writes `--wait 10s`
          * probably means `--wait=10s`. Refuse that, or the command would take "10s" for its argument, such as the name
          * of a user to erase. */
-        if (next != NULL && is_duration(next))
+        if (next_word != NULL && is_duration(next_word))
             return why_set(why, ERR_BAD_PARAMETER, "write --%s=%.60s, or put the argument before --%s", flag->name,
-                           next, flag->name);
+                           next_word, flag->name);
         return OK;
     }
 
-    if (next == NULL)
+    if (next_word == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "--%s needs a value", flag->name);
-    *ret_value = next;
-    *ret_takes_next = true;
+    *ret_value = next_word;
+    *ret_uses_next_word = true;
     return OK;
 }
 
@@ -269,18 +269,18 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
         is_seen[flag - flags] = true;
 
         const char *value;
-        bool takes_next = false;
+        bool uses_next_word = false;
         enum err err = OK;
         if (word[name_len] == '=')
             value = word + name_len + 1;
         else
-            err = find_value(flag, i + 1 < argc ? argv[i + 1] : NULL, &value, &takes_next, why);
+            err = find_value(flag, i + 1 < argc ? argv[i + 1] : NULL, &value, &uses_next_word, why);
         if (err == OK)
             err = apply_value(flag, value, why);
         if (err != OK)
             return err;
 
-        if (takes_next)
+        if (uses_next_word)
             i++;
     }
     return OK;

@@ -120,16 +120,16 @@ static enum err read_escape(struct parser *p, uint8_t **to)
 {
     /* The letters of the short escapes, and at the same positions the characters that they stand for. */
     static const char letters[] = "\"\\/bfnrt", characters[] = "\"\\/\b\f\n\r\t";
-    const uint8_t *where = p->at;
+    const uint8_t *backslash = p->at;
     if (p->end - p->at < 2)
-        return syntax_error(p, where, "a string is not terminated");
+        return syntax_error(p, backslash, "a string is not terminated");
     uint8_t c = p->at[1];
     p->at += 2;
 
     if (c == 'u') {
         int32_t point = read_unicode_escape(p);
         if (point < 0)
-            return syntax_error(p, where, "an invalid \\u escape");
+            return syntax_error(p, backslash, "an invalid \\u escape");
         if (*to != NULL)
             *to = put_utf8(*to, point);
         return OK;
@@ -137,7 +137,7 @@ static enum err read_escape(struct parser *p, uint8_t **to)
 
     const char *found = c == 0 ? NULL : strchr(letters, c); /* strchr would find the terminating NUL */
     if (found == NULL)
-        return syntax_error(p, where, "an unknown escape");
+        return syntax_error(p, backslash, "an unknown escape");
     if (*to != NULL)
         *(*to)++ = (uint8_t)characters[found - letters];
     return OK;
@@ -185,11 +185,11 @@ static void skip_plain(struct parser *p)
  * is only validated. A plain character is any but a quote, a backslash or a control character. */
 static enum err parse_string(struct parser *p, struct bytes *ret)
 {
-    const uint8_t *first = ++p->at;
+    const uint8_t *content = ++p->at;
     skip_plain(p);
     if (p->at < p->end && *p->at == '"') { /* the usual case: no escapes, so the string is borrowed from the text */
         if (ret != NULL)
-            *ret = bytes_of(first, (size_t)(p->at - first));
+            *ret = bytes_of(content, (size_t)(p->at - content));
         p->at++;
         return OK;
     }
@@ -203,15 +203,15 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
             bool is_escape = *closing_quote == '\\' && p->end - closing_quote > 1;
             closing_quote += is_escape ? 2 : 1;
         }
-        decoded = arena_alloc(p->arena, (size_t)(closing_quote - first) + 1);
-        memcpy(decoded, first, (size_t)(p->at - first));
-        to = decoded + (p->at - first);
+        decoded = arena_alloc(p->arena, (size_t)(closing_quote - content) + 1);
+        memcpy(decoded, content, (size_t)(p->at - content));
+        to = decoded + (p->at - content);
     }
 
     /* Decode escapes and copy runs of plain characters, up to the closing quote. */
     for (;;) {
         if (p->at >= p->end)
-            return syntax_error(p, /* the opening quote */ first - 1, "a string is not terminated");
+            return syntax_error(p, /* the opening quote */ content - 1, "a string is not terminated");
         if (*p->at == '"')
             break;
         if (*p->at < 0x20)
@@ -270,21 +270,21 @@ static void set_integer(struct jvalue *ret, const uint8_t *at, const uint8_t *en
 /* Parses a number. Only an integer is converted; one with a fraction or an exponent is just validated. */
 static enum err parse_number(struct parser *p, struct jvalue *ret)
 {
-    const uint8_t *first = p->at;
+    const uint8_t *start = p->at;
     if (*p->at == '-')
         p->at++;
     const uint8_t *digits = p->at;
     if (!skip_digits(p))
-        return syntax_error(p, first, "an invalid number");
+        return syntax_error(p, start, "an invalid number");
     if (*digits == '0' && p->at - digits > 1)
-        return syntax_error(p, first, "a number with a leading zero");
+        return syntax_error(p, start, "a number with a leading zero");
 
     bool has_only_digits = true;
     if (p->at < p->end && *p->at == '.') {
         has_only_digits = false;
         p->at++;
         if (!skip_digits(p))
-            return syntax_error(p, first, "an invalid number");
+            return syntax_error(p, start, "an invalid number");
     }
 
     if (p->at < p->end && (*p->at == 'e' || *p->at == 'E')) {
@@ -293,14 +293,14 @@ static enum err parse_number(struct parser *p, struct jvalue *ret)
         if (p->at < p->end && (*p->at == '+' || *p->at == '-'))
             p->at++;
         if (!skip_digits(p))
-            return syntax_error(p, first, "an invalid number");
+            return syntax_error(p, start, "an invalid number");
     }
 
     if (ret == NULL)
         return OK;
     ret->kind = JVALUE_NUMBER;
     if (has_only_digits)
-        set_integer(ret, first, p->at);
+        set_integer(ret, start, p->at);
     return OK;
 }
 
@@ -325,9 +325,9 @@ static enum err parse_literal(struct parser *p, struct jvalue *ret)
 }
 
 /* Parses a child of `parent`: an element of an array, or the value of an object's member `key`. Appends a node for the
- * child to parent's list of children. *last is the tail of that list (NULL while it is empty), and is updated. */
+ * child to parent's list of children. *last_child is the tail of that list (NULL while it is empty), and is updated. */
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
-                            struct jvalue **last)
+                            struct jvalue **last_child)
 {
     /* A child deeper than node_depth gets no node, and is only counted and validated. Only such a child can have a
      * parent without a node (NULL). */
@@ -345,11 +345,11 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
 
     struct jvalue *child = arena_zero(p->arena, sizeof(*child));
     child->key = key;
-    if (*last == NULL)
+    if (*last_child == NULL)
         parent->first = child;
     else
-        (*last)->next = child;
-    *last = child;
+        (*last_child)->next = child;
+    *last_child = child;
 
     return parse_value(p, depth, child);
 }
@@ -357,7 +357,7 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
 /* Parses the array whose '[' is at p->at. */
 static enum err parse_array(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    struct jvalue *last = NULL;
+    struct jvalue *last_child = NULL;
     if (ret != NULL)
         ret->kind = JVALUE_ARRAY;
 
@@ -369,7 +369,7 @@ static enum err parse_array(struct parser *p, uint32_t depth, struct jvalue *ret
     }
 
     for (;;) {
-        enum err err = parse_child(p, depth + 1, /* key */ BYTES_NONE, ret, &last);
+        enum err err = parse_child(p, depth + 1, /* key */ BYTES_NONE, ret, &last_child);
         if (err != OK)
             return err;
 
@@ -424,9 +424,9 @@ static enum err push_key(struct parser *p, struct bytes key)
     return OK;
 }
 
-/* Parses one `"key": value` of the object `ret`, and saves the key for the check for duplicates. *last is the tail of
+/* Parses one `"key": value` of an object, and saves the key for the check for duplicates. *last_child is the tail of
  * the object's list of children, and is updated. */
-static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *ret, struct jvalue **last)
+static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *object, struct jvalue **last_child)
 {
     skip_space(p);
     if (p->at >= p->end || *p->at != '"')
@@ -443,15 +443,15 @@ static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *re
         return syntax_error(p, p->at, "expected ':'");
     p->at++;
 
-    return parse_child(p, depth + 1, key, ret, last);
+    return parse_child(p, depth + 1, key, object, last_child);
 }
 
 /* Parses the object whose '{' is at p->at, and refuses duplicate keys. */
 static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    const uint8_t *first = p->at;
+    const uint8_t *opening_brace = p->at;
     size_t keys_before = p->keys_count;
-    struct jvalue *last = NULL;
+    struct jvalue *last_child = NULL;
     if (ret != NULL)
         ret->kind = JVALUE_OBJECT;
 
@@ -463,7 +463,7 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
     }
 
     for (;;) {
-        enum err err = parse_member(p, depth, ret, &last);
+        enum err err = parse_member(p, depth, ret, &last_child);
         if (err != OK)
             return err;
 
@@ -480,7 +480,7 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
 
     /* parse_member has pushed this object's keys onto the stack p->keys. Check them, and pop them. */
     if (has_duplicate(p->keys + keys_before, p->keys_count - keys_before))
-        return syntax_error(p, first, "a duplicate key in the object");
+        return syntax_error(p, opening_brace, "a duplicate key in the object");
     p->keys_count = keys_before;
     return OK;
 }
@@ -498,7 +498,7 @@ static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret
     if (p->at >= p->end)
         return syntax_error(p, p->at, "a value is missing");
 
-    const uint8_t *first = p->at;
+    const uint8_t *start = p->at;
     enum err err;
     if (*p->at == '"') {
         if (ret != NULL)
@@ -515,7 +515,7 @@ static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret
     }
 
     if (ret != NULL)
-        ret->raw = bytes_of(first, (size_t)(p->at - first));
+        ret->raw = bytes_of(start, (size_t)(p->at - start));
     return err;
 }
 
@@ -569,7 +569,7 @@ static size_t string_end(struct bytes raw, size_t i)
 
 struct bytes jvalue_compact(struct bytes raw, struct arena *arena)
 {
-    uint8_t *to = arena_alloc(arena, raw.len), *first = to;
+    uint8_t *to = arena_alloc(arena, raw.len), *compacted = to;
     size_t i = 0;
     while (i < raw.len) {
         /* White space inside a string stays. */
@@ -584,7 +584,7 @@ struct bytes jvalue_compact(struct bytes raw, struct arena *arena)
             i++;
         }
     }
-    return bytes_of(first, (size_t)(to - first));
+    return bytes_of(compacted, (size_t)(to - compacted));
 }
 
 /* Begins a new line, indented by two spaces for each level. Does nothing once buf has JVALUE_PRETTY_MAX_BYTES. */

@@ -201,7 +201,7 @@ void jwrite_member_null(struct buf *buf, const char *name)
     buf_append_string(buf, "null");
 }
 
-void jwrite_member_known(struct buf *buf, const char *name, bool is_known, uint64_t value)
+void jwrite_member_u64_if_known(struct buf *buf, const char *name, bool is_known, uint64_t value)
 {
     if (is_known)
         jwrite_member_u64(buf, name, value);

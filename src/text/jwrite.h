@@ -32,7 +32,7 @@ void jwrite_member_u64(struct buf *buf, const char *name, uint64_t value);
 void jwrite_member_bool(struct buf *buf, const char *name, bool value);
 void jwrite_member_null(struct buf *buf, const char *name);
 /* Appends a member with the value, or with null if is_known is false. */
-void jwrite_member_known(struct buf *buf, const char *name, bool is_known, uint64_t value);
+void jwrite_member_u64_if_known(struct buf *buf, const char *name, bool is_known, uint64_t value);
 /* Appends a member whose value is a number written as a string: "name":"123". */
 void jwrite_member_digits(struct buf *buf, const char *name, uint64_t value);
 /* Appends one JSON member for each field of a struct (base/fields.h). All fields must be FIELD_BYTES. */

@@ -141,7 +141,7 @@ static bool is_digit(uint8_t c)
 }
 
 /* Removes and returns the leading digits of *text or, if of_digits is false, its leading non-digits. */
-static struct bytes take_leading(struct bytes *text, bool of_digits)
+static struct bytes consume_leading(struct bytes *text, bool of_digits)
 {
     size_t len = 0;
     while (len < text->len && is_digit(text->data[len]) == of_digits)
@@ -170,10 +170,10 @@ static uint64_t find_unit_ms(struct bytes name)
  *
  * Each unit must be smaller than the one before it. *previous_unit_ms carries the last unit from call to call; begin
  * with UINT64_MAX. */
-static bool take_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_t *ret_ms)
+static bool consume_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_t *ret_ms)
 {
     uint64_t whole;
-    if (!number_parse(take_leading(text, /* of_digits */ true), UINT64_MAX, &whole))
+    if (!number_parse(consume_leading(text, /* of_digits */ true), UINT64_MAX, &whole))
         return false;
 
     /* An optional fraction follows, with at most three digits. read_fraction advances the offset to its end. */
@@ -183,7 +183,7 @@ static bool take_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_t *
         return false;
     *text = bytes_of(text->data + fraction_end, text->len - fraction_end);
 
-    uint64_t this_unit_ms = find_unit_ms(take_leading(text, /* of_digits */ false));
+    uint64_t this_unit_ms = find_unit_ms(consume_leading(text, /* of_digits */ false));
     if (this_unit_ms == 0 || this_unit_ms >= *previous_unit_ms)
         return false;
     *previous_unit_ms = this_unit_ms;
@@ -204,7 +204,7 @@ bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)
         return false;
 
     while (text.len > 0) {
-        if (!take_term(&text, &previous_unit_ms, &term_ms) || term_ms > max_ms - sum_ms)
+        if (!consume_term(&text, &previous_unit_ms, &term_ms) || term_ms > max_ms - sum_ms)
             return false;
         sum_ms += term_ms;
     }

@@ -198,15 +198,15 @@ bool chunk_out_is_empty(const struct chunk_out *out)
 
 void chunk_out_end(struct chunk_out *out, struct bytes cursor, struct buf *buf)
 {
-    struct chunk_rows *rows = &out->head.rows;
-    rows->cursor = cursor;
-    rows->rows = buf_bytes(&out->rows);
-    rows->crc32c = checksum_of(&out->head);
+    struct chunk_rows *fields = &out->head.rows;
+    fields->cursor = cursor;
+    fields->rows = buf_bytes(&out->rows);
+    fields->crc32c = checksum_of(&out->head);
     chunk_encode(buf, &out->head);
 
     /* Begin the next chunk, which is empty and has the next number. */
     buf_clear(&out->rows);
-    *rows = (struct chunk_rows){.number = rows->number + 1};
+    *fields = (struct chunk_rows){.number = fields->number + 1};
 }
 
 void chunk_out_done(struct chunk_out *out)

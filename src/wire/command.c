@@ -36,7 +36,7 @@ struct header {
 };
 
 /* Copies the header of an encoded command, without the checksum in its middle. */
-static struct header header_of(const uint8_t *encoded)
+static struct header header_without_crc(const uint8_t *encoded)
 {
     struct header ret;
     memcpy(ret.bytes, encoded, OFFSET_CRC);
@@ -48,7 +48,7 @@ static struct header header_of(const uint8_t *encoded)
  * field. */
 static uint32_t checksum_of(struct bytes encoded)
 {
-    struct header header = header_of(encoded.data);
+    struct header header = header_without_crc(encoded.data);
     uint32_t crc = crc32c(bytes_of(encoded.data + COMMAND_HEADER_BYTES, encoded.len - COMMAND_HEADER_BYTES));
     return crc32c_more(crc, bytes_of(header.bytes, sizeof(header.bytes)));
 }
@@ -426,10 +426,11 @@ static void delete_fields(struct codec *codec, struct command_delete *delete_, b
     codec_ranges(codec, &delete_->ranges, &delete_->ranges_count, DELETE_RANGES_MAX);
     fields_codec(codec, delete_origin_fields(&delete_->origin));
 
-    struct command_limits *limits = &delete_->planned_for;
+    struct command_limits *planned_for = &delete_->planned_for;
     if (is_planned)
-        CODEC_NUMBERS(codec, &limits->messages, &limits->bytes, &limits->max_age_ms, &limits->max_messages,
-                      &limits->max_bytes, &limits->max_idle_ms, &limits->last_seq);
+        CODEC_NUMBERS(codec, &planned_for->messages, &planned_for->bytes, &planned_for->max_age_ms,
+                      &planned_for->max_messages, &planned_for->max_bytes, &planned_for->max_idle_ms,
+                      &planned_for->last_seq);
 }
 
 /* Writes or reads a step of a delete job, such as its beginning or its end. The job deletes the messages that match a
@@ -636,9 +637,9 @@ void command_set_time(struct blob *encoded, uint64_t time_ms)
 {
     assert(command_kind_of(blob_bytes(encoded)) != 0); /* 0: not a command */
 
-    struct header old_header = header_of(encoded->data);
+    struct header old_header = header_without_crc(encoded->data);
     store_le(encoded->data + OFFSET_TIME, time_ms, 8);
-    struct header new_header = header_of(encoded->data);
+    struct header new_header = header_without_crc(encoded->data);
 
     struct header difference;
     for (size_t i = 0; i < sizeof(difference.bytes); i++)

@@ -6,7 +6,7 @@
  * worst, a wrong length stalls the connection until it times out.
  *
  * A frame is one message on a connection between two nodes: a header of FRAME_HEADER_BYTES, and a body. A connection
- * begins with a handshake of HELLO frames; only after it is the reader trusted, and accepts other kinds. */
+ * begins with a handshake of HELLO frames; only after it does the reader accept other kinds. */
 #include "wire/frame.h"
 
 #include <string.h>
@@ -17,7 +17,7 @@
 static const uint32_t FRAME_MAGIC = 0x4854454c; /* "LETH" */
 
 enum { OFFSET_KIND = 5, OFFSET_LENGTH = 8, OFFSET_CRC = 12 };
-enum { KEEP_BYTES = 1024 * 1024 }; /* a reader frees a larger buffer when it has parsed all of it */
+enum { IDLE_BUFFER_MAX_BYTES = 1024 * 1024 }; /* a reader frees a larger buffer when it has parsed all of it */
 
 uint32_t frame_max_bytes(uint8_t kind)
 {
@@ -144,7 +144,7 @@ void frame_reader_done(struct frame_reader *reader)
 
 void frame_reader_trust(struct frame_reader *reader)
 {
-    reader->trusted = true;
+    reader->is_handshake_done = true;
 }
 
 void frame_reader_feed(struct frame_reader *reader, struct bytes bytes)
@@ -154,7 +154,7 @@ void frame_reader_feed(struct frame_reader *reader, struct bytes bytes)
 
     /* Remove the bytes that have been parsed. */
     size_t unparsed_bytes = reader->buf.len - reader->at;
-    if (unparsed_bytes == 0 && reader->buf.capacity > KEEP_BYTES) {
+    if (unparsed_bytes == 0 && reader->buf.capacity > IDLE_BUFFER_MAX_BYTES) {
         buf_done(&reader->buf); /* release the memory of a large frame */
     } else if (reader->at > 0) {
         memmove(reader->buf.data, reader->buf.data + reader->at, unparsed_bytes);
@@ -181,7 +181,7 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
     if (frame->flags != 0)
         return why_set(why, ERR_WRONG_FORMAT, "a frame with unknown flags %#x", frame->flags);
 
-    if (!reader->trusted && frame->kind != FRAME_HELLO && frame->kind != FRAME_HELLO_REPLY)
+    if (!reader->is_handshake_done && frame->kind != FRAME_HELLO && frame->kind != FRAME_HELLO_REPLY)
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u before the handshake", frame->kind);
     if (len > max)
         return why_set(why, ERR_BAD_FORMAT, "a frame has %u bytes: at most %u are allowed", len, max);
@@ -214,11 +214,11 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
         return err;
     }
 
-    /* skip_above is set for a peer that is not a known member, and so may send only small frames. A larger frame is
-     * skipped: frame_reader_next discards skip_left bytes as they arrive. */
-    if (reader->skip_above != 0 && body_len > reader->skip_above)
-        reader->skip_left = FRAME_HEADER_BYTES + (size_t)body_len;
-    bool is_skipped = reader->skip_left > 0;
+    /* skip_above_bytes is set for a peer that is not a known member, and so may send only small frames. A larger frame is
+     * skipped: frame_reader_next discards bytes_to_skip bytes as they arrive. */
+    if (reader->skip_above_bytes != 0 && body_len > reader->skip_above_bytes)
+        reader->bytes_to_skip = FRAME_HEADER_BYTES + (size_t)body_len;
+    bool is_skipped = reader->bytes_to_skip > 0;
     bool is_complete = unparsed.len - FRAME_HEADER_BYTES >= body_len;
     if (is_skipped || !is_complete) {
         *ret_has = false;
@@ -242,18 +242,18 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
 
-    /* Normally skip_left is 0, and the loop calls read_frame once.
+    /* Normally bytes_to_skip is 0, and the loop calls read_frame once.
      *
      * But a peer that is not a known member may send only small frames. If read_frame meets a larger one, it sets
-     * skip_left to the frame's size. The loop discards that many bytes, and goes on to the next frame. If some of the
-     * bytes have not arrived yet, read_frame finds no data, and later calls discard them. After an error, skip_left is
+     * bytes_to_skip to the frame's size. The loop discards that many bytes, and goes on to the next frame. If some of the
+     * bytes have not arrived yet, read_frame finds no data, and later calls discard them. After an error, bytes_to_skip is
      * 0, so the loop ends. */
     enum err err;
     do {
-        size_t skipped = MIN(reader->skip_left, reader->buf.len - reader->at);
+        size_t skipped = MIN(reader->bytes_to_skip, reader->buf.len - reader->at);
         reader->at += skipped;
-        reader->skip_left -= skipped;
+        reader->bytes_to_skip -= skipped;
         err = read_frame(reader, ret, ret_has, why);
-    } while (reader->skip_left > 0 && reader->at < reader->buf.len);
+    } while (reader->bytes_to_skip > 0 && reader->at < reader->buf.len);
     return err;
 }

@@ -78,9 +78,9 @@ MUST_USE enum err frame_decode_clock(struct bytes body, struct frame_clock *ret,
 struct frame_reader {
     struct buf buf; /* owned; the bytes from `at` on are not parsed yet */
     size_t at;
-    uint32_t skip_above; /* larger bodies are discarded as they arrive, and their frames are not returned; 0: none */
-    size_t skip_left;    /* bytes of such a frame that have not been discarded yet */
-    bool trusted, failed;
+    uint32_t skip_above_bytes; /* a frame with a larger body is discarded as it arrives; 0: no limit */
+    size_t bytes_to_skip;      /* bytes of such a frame that have not been discarded yet */
+    bool is_handshake_done, failed;
 };
 
 void frame_reader_init(struct frame_reader *reader);

@@ -22,7 +22,8 @@ bool cluster_identity_is_same(const struct cluster_identity *a, const struct clu
 
 enum { HALF_BYTES = CLUSTER_IDENTITY_BYTES / 2 };
 
-struct cluster_identity cluster_identity_after(const struct cluster_identity *old, const struct cluster_identity *fresh)
+struct cluster_identity cluster_identity_after_restore(const struct cluster_identity *old,
+                                                       const struct cluster_identity *fresh)
 {
     struct cluster_identity ret = *fresh;
     memcpy(ret.id + HALF_BYTES, old->id + HALF_BYTES, HALF_BYTES);
@@ -104,15 +105,16 @@ void cluster_identity_fields(struct codec *codec, struct cluster_identity *ident
     CODEC_NUMBERS(codec, &identity->began_ms);
 }
 
-void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity, const struct members *first)
+void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity,
+                                 const struct members *founders)
 {
     struct buf table = BUF_INIT;
     struct codec codec = codec_writer(buf);
     cluster_identity_fields(&codec, (struct cluster_identity *)identity);
 
     /* The table is stored as a block, a length and bytes. Without members the block is empty. */
-    if (first->rows_count > 0)
-        members_encode(&table, first);
+    if (founders->rows_count > 0)
+        members_encode(&table, founders);
     buf_put_block(buf, buf_bytes(&table));
     buf_done(&table);
 }

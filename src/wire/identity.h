@@ -35,8 +35,8 @@ bool cluster_identity_is_none(const struct cluster_identity *identity);
 /* Returns whether both are the same cluster. Returns false if either has no identity. */
 bool cluster_identity_is_same(const struct cluster_identity *a, const struct cluster_identity *b);
 /* Returns the identity of a cluster that is restored from `old`. `fresh` has a random number and the current time. */
-struct cluster_identity cluster_identity_after(const struct cluster_identity *old,
-                                               const struct cluster_identity *fresh);
+struct cluster_identity cluster_identity_after_restore(const struct cluster_identity *old,
+                                                       const struct cluster_identity *fresh);
 /* Returns whether the clusters are relatives: they differ, and descend from one cluster through restores. Returns false
  * if either has no identity. */
 bool cluster_identity_is_relative(const struct cluster_identity *a, const struct cluster_identity *b);
@@ -56,9 +56,10 @@ struct cluster_identity_text cluster_identity_text(const struct cluster_identity
 void cluster_identity_fields(struct codec *codec, struct cluster_identity *identity);
 
 /* Encodes the database row in which a data directory records its cluster (STORE_SLOT_CLUSTER). If this node has
- * founded the cluster together with other nodes that had no data, `first` is the table of these first members. `first`
- * is empty if the cluster began with existing data, or if this node was added later. */
-void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity, const struct members *first);
+ * founded the cluster together with other nodes that had no data, `founders` is the table of these first members.
+ * It is empty if the cluster began with existing data, or if this node was added later. */
+void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity,
+                                 const struct members *founders);
 /* Decodes the database row in which a node records which cluster it belongs to. *ret gets the cluster's identity.
  * *ret_founders gets the members that have founded the cluster, or an empty table if the row does not list them. The
  * caller frees *ret_founders with members_done.

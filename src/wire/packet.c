@@ -144,16 +144,16 @@ static void install_fields(struct packet_codec *frame, struct raft_install *inst
     buf_done(&encoded);
 }
 
-/* Encodes one log entry: its kind, the increase of its term over that of the previous entry (term_before), and its
+/* Encodes one log entry: its kind, the increase of its term over that of the previous entry (previous_term), and its
  * payload, which may be empty. */
-static void write_entry(struct codec *codec, const struct raft_entry *entry, raft_term term_before)
+static void write_entry(struct codec *codec, const struct raft_entry *entry, raft_term previous_term)
 {
     assert(entry->kind >= RAFT_ENTRY_EMPTY && entry->kind <= RAFT_ENTRY_CONFIG);
-    assert(entry->pos.term >= term_before && entry->pos.term > 0);
+    assert(entry->pos.term >= previous_term && entry->pos.term > 0);
     assert(entry->pos.index < INDEX_LIMIT);
 
     buf_put_u8(codec->out, entry->kind);
-    buf_put_varint(codec->out, entry->pos.term - term_before);
+    buf_put_varint(codec->out, entry->pos.term - previous_term);
     if (entry->payload != NULL) {
         buf_put_block(codec->out, blob_bytes(entry->payload));
         return;
@@ -170,18 +170,18 @@ static void write_entry(struct codec *codec, const struct raft_entry *entry, raf
     blob_unref(payload);
 }
 
-/* Decodes one log entry into *ret. Its term and index are computed from `before`, the position of the previous entry.
+/* Decodes one log entry into *ret. Its position is computed from previous_pos, that of the previous entry.
  * *ret gets a copy of the payload, which packet_in_done releases. An invalid entry makes the codec fail. */
-static void read_entry(struct packet_codec *frame, struct raft_pos before, struct raft_entry *ret)
+static void read_entry(struct packet_codec *frame, struct raft_pos previous_pos, struct raft_entry *ret)
 {
     struct codec *codec = &frame->codec;
     struct bytes payload;
     uint64_t term_increase;
 
     codec_u8(codec, &ret->kind, /* max */ RAFT_ENTRY_CONFIG);
-    codec_u64(codec, &term_increase, UINT64_MAX - before.term);
+    codec_u64(codec, &term_increase, UINT64_MAX - previous_pos.term);
     codec_block(codec, &payload, COMMAND_MAX_BYTES);
-    ret->pos = (struct raft_pos){before.term + term_increase, before.index + 1};
+    ret->pos = (struct raft_pos){previous_pos.term + term_increase, previous_pos.index + 1};
     codec_check(codec, ret->kind >= RAFT_ENTRY_EMPTY && ret->pos.term > 0); /* EMPTY is the lowest kind */
 
     /* The payload of a CONFIG entry is an encoded Raft configuration. The entry gets the decoded form too. */
@@ -295,9 +295,9 @@ size_t packet_max_bytes(const struct raft_packet *packet)
 void packet_out_begin(struct packet_out *out, struct buf *buf, enum frame_kind kind)
 {
     assert(kind == FRAME_PACKETS || kind == FRAME_HEARTBEATS);
-    *out = (struct packet_out){.buf = buf, .max_bytes = frame_max_bytes((uint8_t)kind)};
-    out->begin = frame_begin(buf, kind);
-    out->count_at = buf->len;
+    *out = (struct packet_out){.buf = buf, .body_max_bytes = frame_max_bytes((uint8_t)kind)};
+    out->frame_offset = frame_begin(buf, kind);
+    out->count_offset = buf->len;
 
     /* packet_out_end fills in the number of packets. */
     buf_put_le16(buf, 0);
@@ -313,15 +313,15 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     assert(packet->entries_count == 0 || packet->entries != NULL);
 
     /* The frame is full when it reaches its limit of packets, of entries or of bytes. */
-    size_t body_bytes = out->buf->len - out->begin - FRAME_HEADER_BYTES;
-    if (out->count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX)
+    size_t body_bytes = out->buf->len - out->frame_offset - FRAME_HEADER_BYTES;
+    if (out->packets_count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX)
         return false;
-    if (body_bytes + packet_max_bytes(packet) > out->max_bytes)
+    if (body_bytes + packet_max_bytes(packet) > out->body_max_bytes)
         return false;
 
     struct packet_codec frame = {.codec = codec_writer(out->buf), .entries_left = WIRE_FRAME_ENTRIES_MAX};
     packet_fields(&frame, (struct raft_packet *)packet);
-    out->count++;
+    out->packets_count++;
     out->entries_count += packet->entries_count;
     return true;
 }
@@ -329,9 +329,9 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
 void packet_out_end(struct packet_out *out)
 {
     /* Fill in the number of packets, as two little-endian bytes, for which packet_out_begin has left space. */
-    out->buf->data[out->count_at] = (uint8_t)out->count;
-    out->buf->data[out->count_at + 1] = (uint8_t)(out->count >> 8);
-    frame_end(out->buf, out->begin);
+    out->buf->data[out->count_offset] = (uint8_t)out->packets_count;
+    out->buf->data[out->count_offset + 1] = (uint8_t)(out->packets_count >> 8);
+    frame_end(out->buf, out->frame_offset);
     out->buf = NULL;
 }
 

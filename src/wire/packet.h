@@ -16,9 +16,9 @@
 /* ---- encoding ------------------------------------------------------------------------------- */
 
 struct packet_out {
-    struct buf *buf; /* borrowed */
-    size_t begin, count_at;
-    uint32_t max_bytes, count, entries_count;
+    struct buf *buf;                   /* borrowed */
+    size_t frame_offset, count_offset; /* in buf: of the frame's header, and of its number of packets */
+    uint32_t body_max_bytes, packets_count, entries_count;
 };
 
 /* Begins a frame in buf. kind: FRAME_PACKETS or FRAME_HEARTBEATS. Do not write to buf until packet_out_end. */

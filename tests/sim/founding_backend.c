@@ -212,7 +212,7 @@ static enum step restore(struct founding *founding, node_id id, bool is_from_bac
     memrestore_done(&result);
     if (err != OK)
         return STEP_NOTHING;
-    const struct cluster_identity next = cluster_identity_after(&old, &target.cluster);
+    const struct cluster_identity next = cluster_identity_after_restore(&old, &target.cluster);
     founding->restores++;
     founding->unused[founding->unused_count++] = next;
     founding->has_acknowledged[id] = false;

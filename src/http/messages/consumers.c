@@ -188,8 +188,8 @@ static void begin_consumer_object(struct request *req, const struct consumer_sta
     uint64_t now_ms = node_time_ms(http_node(req->http));
     buf_put_u8(out, '{');
     jwrite_member_string(out, "name", consumer->name);
-    jwrite_member_known(out, "channel_type", type_filter_is_set(consumer->channel_type),
-                        (uint64_t)type_filter_get(consumer->channel_type));
+    jwrite_member_u64_if_known(out, "channel_type", type_filter_is_set(consumer->channel_type),
+                               (uint64_t)type_filter_get(consumer->channel_type));
     write_string_or_null(out, "channel_prefix", consumer->channel_prefix);
     write_string_or_null(out, "owner", consumer->owner);
     jwrite_member_u64(out, "created_at", item->created_ms);

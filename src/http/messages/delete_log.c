@@ -529,7 +529,7 @@ static void finish_list(struct request *req)
 
     if (req->accepts == MEDIA_JSON) {
         buf_put_u8(&req->out, ']');
-        jwrite_member_known(&req->out, "floor", state->is_one_slot, state->floor); /* null for several slots */
+        jwrite_member_u64_if_known(&req->out, "floor", state->is_one_slot, state->floor); /* null for several slots */
     }
     slot_scan_reply(req, &state->scan, &next);
 }

@@ -99,7 +99,7 @@ static void write_delete(struct buf *out, uint32_t slot, const struct feed_event
         buf_printf(out, ",\"delete_id\":\"%u-%" PRIu64 "\"", slot, event->number);
     else
         jwrite_member_null(out, "delete_id");
-    jwrite_member_known(out, "deleted_at", event->number != 0, event->deleted_at_ms);
+    jwrite_member_u64_if_known(out, "deleted_at", event->number != 0, event->deleted_at_ms);
 }
 
 /* Writes "channel_numbers" for a `forget` event, which tells the client to drop whole channels. The names of these

@@ -66,8 +66,8 @@ static void begin_hold_object(struct buf *out, const struct hold *hold)
 {
     buf_put_u8(out, '{');
     jwrite_member_string(out, "name", hold->name);
-    jwrite_member_known(out, "channel_type", type_filter_is_set(hold->channel_type),
-                        (uint64_t)type_filter_get(hold->channel_type));
+    jwrite_member_u64_if_known(out, "channel_type", type_filter_is_set(hold->channel_type),
+                               (uint64_t)type_filter_get(hold->channel_type));
     write_string_or_null(out, "channel_prefix", hold->channel_prefix);
     write_string_or_null(out, "channel_id", hold->channel_id);
     jwrite_member_string(out, "reason", hold->reason);

@@ -45,8 +45,8 @@ static void write_duration(struct buf *out, const char *name, uint64_t ms)
 void retention_limits_write(struct buf *out, const struct retention *limits, bool is_rule)
 {
     write_duration(out, "max_age", limits->max_age_ms);
-    jwrite_member_known(out, "max_messages", limits->max_messages != 0, limits->max_messages);
-    jwrite_member_known(out, "max_bytes", limits->max_bytes != 0, limits->max_bytes);
+    jwrite_member_u64_if_known(out, "max_messages", limits->max_messages != 0, limits->max_messages);
+    jwrite_member_u64_if_known(out, "max_bytes", limits->max_bytes != 0, limits->max_bytes);
     if (is_rule)
         write_duration(out, "max_idle", limits->max_idle_ms);
 }

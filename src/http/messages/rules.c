@@ -54,8 +54,8 @@ static void write_rule_unclosed(struct buf *out, const struct retention_rule *ru
 {
     buf_put_u8(out, '{');
     jwrite_member_string(out, "name", rule->name);
-    jwrite_member_known(out, "channel_type", type_filter_is_set(rule->channel_type),
-                        (uint64_t)type_filter_get(rule->channel_type));
+    jwrite_member_u64_if_known(out, "channel_type", type_filter_is_set(rule->channel_type),
+                               (uint64_t)type_filter_get(rule->channel_type));
     if (rule->channel_prefix.len > 0)
         jwrite_member_string(out, "channel_prefix", rule->channel_prefix);
     else

@@ -925,7 +925,7 @@ START_TEST(a_successor_counts_only_at_the_address_of_a_member)
     rig_start(&rig);
     rig_member(&rig, 2, address);
     raw_hello_fill(&successor, 2, 1);
-    successor.identity = cluster_identity_after(&rig.options.identity, &(struct cluster_identity){.id = {8}});
+    successor.identity = cluster_identity_after_restore(&rig.options.identity, &(struct cluster_identity){.id = {8}});
     successor.standing = (struct cluster_standing){.stage = CLUSTER_ALONE, .is_living = true};
     ck_assert_int_eq(greet(&raw, &rig, &successor), ERR_WRONG_IDENTITY);
     raw_close(&raw);

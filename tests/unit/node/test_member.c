@@ -458,7 +458,7 @@ START_TEST(a_successor_that_only_calls_stops_nothing)
 {
     struct world *world = member_world(3, 3, 1);
     const struct cluster_identity successor =
-        cluster_identity_after(node_identity(world_node(world, 1)), &(struct cluster_identity){.id = {8}});
+        cluster_identity_after_restore(node_identity(world_node(world, 1)), &(struct cluster_identity){.id = {8}});
     for (node_id id = 2; id <= 3; id++)
         node_called(world_node(world, id), 1, "1", &successor);
     world_run(world, 5000);

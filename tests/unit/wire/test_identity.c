@@ -39,9 +39,9 @@ START_TEST(a_restored_cluster_is_later_than_its_relatives)
     const struct cluster_identity unrelated = {.id = {2, [15] = 2}, .began_ms = 9000};
     const struct cluster_identity wrong_clock = {.id = {3, [15] = 3}, .began_ms = 10};
     const struct cluster_identity later = {.id = {4, [15] = 4}, .began_ms = 7000};
-    struct cluster_identity child = cluster_identity_after(&first, &wrong_clock);
-    struct cluster_identity grandchild = cluster_identity_after(&child, &later);
-    struct cluster_identity sibling = cluster_identity_after(&first, &later);
+    struct cluster_identity child = cluster_identity_after_restore(&first, &wrong_clock);
+    struct cluster_identity grandchild = cluster_identity_after_restore(&child, &later);
+    struct cluster_identity sibling = cluster_identity_after_restore(&first, &later);
     ck_assert(cluster_identity_is_later(&child, &first) && !cluster_identity_is_later(&first, &child));
     ck_assert(cluster_identity_is_later(&grandchild, &first));
     ck_assert(cluster_identity_is_later(&sibling, &child) && !cluster_identity_is_later(&child, &sibling));
