@@ -227,7 +227,10 @@ static enum err find_value(const struct flag *flag, const char *next_word, const
 }
 
 /* Stores the value of a flag, or passes it to the flag's callback, and records that the flag was given. value is
- * NULL if an optional value was left out. Only a callback accepts an empty value. */
+ * NULL if an optional value was left out.
+ *
+ * An empty value is refused, because it usually comes from a shell variable that was not set. A flag with a callback is
+ * exempt: the callback decides. */
 static enum err apply_value(const struct flag *flag, const char *value, struct why *why)
 {
     if (value != NULL && is_empty_value(flag, value) && flag->set == NULL)
@@ -328,10 +331,11 @@ static void wrap_line(const char *line, size_t len, struct buf *out)
         if (line[i - 2] == ' ' && line[i - 1] == ' ')
             indent = i;
 
-    /* Copy word by word. A line break replaces the space before a word that does not fit. */
+    /* Copy word by word, each word together with the space before it. So the search for the word's end begins at
+     * at + 1. If the word does not fit, a line break replaces that space. */
     size_t at = 0;
     while (at < len) {
-        size_t word_len = 1 + strcspn(line + at + 1, " \n"); /* includes the space before the word */
+        size_t word_len = 1 + strcspn(line + at + 1, " \n");
         if (column + word_len > HELP_COLUMNS && line[at] == ' ') {
             buf_printf(out, "\n%*s", (int)indent, "");
             column = indent;

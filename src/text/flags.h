@@ -55,9 +55,11 @@ struct flag_words {
 };
 
 /* Sets the targets of flags from left to right, and adds all other arguments to `words` (NULL: none are allowed).
- * argv does not include the name of the program. "--" ends the flags. An empty value is an error, unless the flag has
- * `set`: it is usually a variable that was not set, and must not select the default. So is a second value for a flag
- * that is no switch or list, and has neither `set` nor `last_wins`.
+ * argv does not include the name of the program. "--" ends the flags.
+ *
+ * An empty value is an error, because it usually comes from a shell variable that was not set. Repeating a flag is an
+ * error too, except for a switch, a list, or a flag with `last_wins`. Neither rule applies to a flag that has `set`.
+ *
  * Errors: ERR_BAD_PARAMETER, and those of `set`. The message in `why` names the flag; for an unknown flag, it
  * suggests a similar one. */
 MUST_USE enum err flags_parse(const struct flag *flags, size_t count, int argc, char *const *argv,

@@ -246,7 +246,8 @@ static bool skip_digits(struct parser *p)
     return p->at > first;
 }
 
-/* Stores the integer whose text is [at, end) in *ret. Leaves *ret unchanged if it does not fit into an int64_t. */
+/* Converts the text [at, end), an optional '-' and digits, and stores the integer in the node *ret. A number that does
+ * not fit into an int64_t is still valid JSON: ret->is_integer then stays false. */
 static void set_integer(struct jvalue *ret, const uint8_t *at, const uint8_t *end)
 {
     bool is_negative = *at == '-';
@@ -329,8 +330,8 @@ static enum err parse_literal(struct parser *p, struct jvalue *ret)
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
                             struct jvalue **last_child)
 {
-    /* A child deeper than node_depth gets no node, and is only counted and validated. Only such a child can have a
-     * parent without a node (NULL). */
+    /* Values deeper than node_depth get no node, and are only validated. parent is NULL if it is that deep itself. Then
+     * the child is too deep as well, so the code after this early return always has a parent. */
     if (parent != NULL)
         parent->count++;
     if (depth > p->node_depth)
@@ -414,7 +415,9 @@ static bool has_duplicate(struct bytes *keys, size_t count)
 /* Puts a key on the stack of the open objects, for the search for duplicates. */
 static enum err push_key(struct parser *p, struct bytes key)
 {
-    /* A node_depth above JVALUE_MAX_DEPTH marks a reply of the server, which may have twice as many keys. */
+    /* A reply of the server wraps the JSON of a request in objects of its own, so it may have twice as many keys as a
+     * request. The caller of jvalue_parse marks a reply by a node_depth above JVALUE_MAX_DEPTH. The error always names
+     * the limit for requests. */
     bool is_reply = p->node_depth > JVALUE_MAX_DEPTH;
     uint32_t keys_max = is_reply ? 2 * JVALUE_MAX_MEMBERS : JVALUE_MAX_MEMBERS;
     if (p->keys_count == keys_max)
@@ -606,7 +609,7 @@ void jvalue_append_pretty(struct buf *buf, struct bytes raw)
         if (c == '"') {
             size_t end = string_end(raw, i);
             buf_append(buf, raw.data + i, end - i);
-            i = end - 1;
+            i = end - 1; /* the loop's i++ then moves to `end` */
         } else if (c == '{' || c == '[') {
             buf_put_u8(buf, c);
 

@@ -75,7 +75,7 @@ static size_t plain_len(struct bytes text)
 
 void jwrite_string(struct buf *buf, struct bytes text)
 {
-    buf_reserve(buf, text.len + 2);
+    buf_reserve(buf, text.len + 2); /* with both quotes; escapes grow the buffer as needed */
     buf->data[buf->len++] = '"';
 
     /* Copy each run of bytes that need no escape at once, and escape the byte that ends it. */
@@ -122,7 +122,7 @@ uint8_t *digits_put(uint8_t *to, uint64_t value)
 {
     char buffer[DIGITS_SIZE];
     const char *digits = digits_of(value, buffer);
-    size_t len = (size_t)(buffer + DIGITS_SIZE - 1 - digits);
+    size_t len = (size_t)(buffer + DIGITS_SIZE - 1 - digits); /* the digits end at the NUL in the last byte */
     memcpy(to, digits, len);
     return to + len;
 }

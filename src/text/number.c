@@ -51,6 +51,7 @@ bool number_parse_size(struct bytes text, uint64_t max, uint64_t *ret)
     if (digits == 0)
         return false;
 
+    /* The limit is converted to the unit (max >> shift), so that count << shift cannot exceed max or overflow. */
     struct bytes unit = bytes_of(text.data + digits, text.len - digits);
     for (size_t i = 0; i < ARRAY_LEN(units); i++) {
         uint64_t count = 0;

@@ -203,6 +203,8 @@ bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)
     if (text.len == 0)
         return false;
 
+    /* Add up the terms: "1h30m" has "1h" and "30m". Each unit must be smaller than the previous one; UINT64_MAX lets
+     * the first term have any unit. */
     while (text.len > 0) {
         if (!consume_term(&text, &previous_unit_ms, &term_ms) || term_ms > max_ms - sum_ms)
             return false;

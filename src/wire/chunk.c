@@ -130,7 +130,7 @@ static void end_fields(struct codec *codec, struct chunk_end *end)
 /* Writes or reads a chunk: the fields that all kinds have, and then those of its kind. */
 static void chunk_fields(struct codec *codec, struct chunk *chunk)
 {
-    codec_u8(codec, &chunk->kind, CHUNK_STOP);
+    codec_u8(codec, &chunk->kind, /* max */ CHUNK_STOP);
     codec_u32(codec, &chunk->slot, SLOTS_MAX - 1);
     CODEC_NUMBERS(codec, &chunk->session, &chunk->term);
 
@@ -198,6 +198,7 @@ bool chunk_out_is_empty(const struct chunk_out *out)
 
 void chunk_out_end(struct chunk_out *out, struct bytes cursor, struct buf *buf)
 {
+    /* chunk_out_add has collected the encoded rows in out->rows, and counted them. Set the remaining fields. */
     struct chunk_rows *fields = &out->head.rows;
     fields->cursor = cursor;
     fields->rows = buf_bytes(&out->rows);

@@ -176,8 +176,8 @@ static enum err check_ranges(const struct range *ranges, uint32_t count, struct 
     return OK;
 }
 
-/* Validates the origin (operator, reason, ...) that a command has for its delete record. replaced_version must be 0:
- * only the state machine sets it, when it applies an edit. */
+/* Validates the origin (operator, reason, ...) that a command has for its delete record. delete_is_edit tests whether
+ * origin->replaced_version is set. No command may set it, not even an EDIT: applying the edit fills it in. */
 static enum err check_origin(const struct delete_origin *origin, struct why *why)
 {
     if (delete_is_edit(origin))
@@ -188,7 +188,10 @@ static enum err check_origin(const struct delete_origin *origin, struct why *why
 /* Validates an EDIT, which replaces the payload of a message if that message still has expected_version. */
 static enum err check_edit(const struct command_edit *edit, struct why *why)
 {
+    /* Wrap the new payload in a message, so that it gets the same checks as that of an appended message. */
     const struct message_body new_body = {.payload = edit->payload, .payload_encoding = edit->payload_encoding};
+
+    /* Seqs and versions begin at 1. The edit adds 1 to the version, which must not exceed MESSAGE_VERSION_MAX. */
     if (edit->seq == 0 || edit->expected_version == 0 || edit->expected_version >= MESSAGE_VERSION_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "an edit needs a seq, and a version from 1 to %d",
                        MESSAGE_VERSION_MAX - 1);
@@ -254,8 +257,8 @@ static enum err check_users(const struct bytes *users, uint32_t count, struct wh
     return OK;
 }
 
-/* Validates a FORGET, which removes an empty channel together with its name. Only token_prefix, a beginning of the
- * channel's id, may be kept of that name. */
+/* Validates a FORGET, which removes an empty channel together with its name (its id). token_prefix stays stored, so it
+ * must be a prefix of the id, and shorter than the id: "team1/" for "team1/ann". */
 static enum err check_forget(const struct command_forget *forget, struct why *why)
 {
     if (forget->users_count > FORGET_USERS_MAX)
@@ -447,7 +450,9 @@ static void delete_job_fields(struct codec *codec, struct command_delete_job *jo
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
 
-    /* Except for began_ms, these are the results of the job, which the step that ends it reports. */
+    /* began_ms is when the job began. The other numbers are its results, which the step that ends it reports: how many
+     * deletes it has made, how many messages these have removed, the log index of the last delete, and how many
+     * selected messages had to stay because of a legal hold. */
     CODEC_NUMBERS(codec, &job->deletes, &job->messages, &job->last_index, &job->began_ms, &job->held_messages);
 }
 
@@ -462,8 +467,8 @@ static void forget_fields(struct codec *codec, struct command_forget *forget)
 {
     codec_channel(codec, &forget->channel, /* may_be_none */ false);
 
-    /* `users` are those who had written in the channel as of the log index planned_at. name_key is a random key for the
-     * hash that is stored in place of the name. */
+    /* The index of users has a row for each user who has written in the channel, and these rows must go too. `users`
+     * lists the users as of the log index planned_at. name_key is a random key for the hash that replaces the name. */
     CODEC_NUMBERS(codec, &forget->planned_at, &forget->name_key);
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, user_element_fields);
     codec_bool(codec, &forget->has_more_users); /* the list is incomplete, so the channel stays for now */
@@ -517,8 +522,8 @@ static void edit_fields(struct codec *codec, struct command_edit *edit)
 {
     codec_channel(codec, &edit->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &edit->seq, &edit->expected_version);
-    codec_fixed(codec, edit->salt, sizeof(edit->salt));
-    codec_u8(codec, &edit->payload_encoding, PAYLOAD_JSON);
+    codec_fixed(codec, edit->salt, sizeof(edit->salt)); /* random bytes for the hash of the message */
+    codec_u8(codec, &edit->payload_encoding, /* max */ PAYLOAD_JSON);
     codec_block(codec, &edit->payload, MESSAGE_PAYLOAD_MAX_BYTES);
     fields_codec(codec, delete_origin_fields(&edit->origin));
 }
@@ -695,7 +700,8 @@ enum err command_decode(struct bytes encoded, struct arena *arena, struct comman
     if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "a command of kind %u has an invalid body", command.kind);
 
-    /* The same checks apply as before encoding, but here a failure means that the data is invalid. */
+    /* check_content reports errors as a caller's mistake, such as ERR_BAD_PARAMETER. Here the encoded data is at fault,
+     * so keep the message but replace the error code. */
     if (check_content(&command, why) != OK) {
         if (why != NULL)
             why->err = ERR_BAD_FORMAT;

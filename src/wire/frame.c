@@ -94,7 +94,6 @@ void frame_encode_ping(struct buf *buf, bool is_pong, uint64_t number)
     frame_end(buf, begin);
 }
 
-/* Reads the number in the body of a PING or PONG frame. */
 enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *why)
 {
     struct reader reader = reader_of(body);
@@ -188,8 +187,11 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
     return OK;
 }
 
-/* Parses the frame at reader->at into *ret, and moves past it. Sets *ret_has to false, and does not move, if the frame
- * has not fully arrived or is to be skipped. */
+/* Parses the frame at reader->at. Unless it fails, there are three outcomes:
+ * - The frame is complete: sets *ret to it and *ret_has to true, and moves past it.
+ * - It has not fully arrived: sets *ret_has to false.
+ * - Its body is larger than reader->skip_above_bytes: sets *ret_has to false, and reader->bytes_to_skip to the size of
+ *   the frame. The caller discards these bytes. */
 static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
 {
     size_t unparsed_len = reader->buf.len - reader->at;
@@ -214,8 +216,7 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
         return err;
     }
 
-    /* skip_above_bytes is set for a peer that is not a known member, and so may send only small frames. A larger frame is
-     * skipped: frame_reader_next discards bytes_to_skip bytes as they arrive. */
+    /* Only a peer that is not yet a known member of the cluster has this limit. For all others it is 0. */
     if (reader->skip_above_bytes != 0 && body_len > reader->skip_above_bytes)
         reader->bytes_to_skip = FRAME_HEADER_BYTES + (size_t)body_len;
     bool is_skipped = reader->bytes_to_skip > 0;
@@ -242,12 +243,12 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
 
-    /* Normally bytes_to_skip is 0, and the loop calls read_frame once.
+    /* The loop repeats only to skip frames whose body is larger than reader->skip_above_bytes. For such a frame,
+     * read_frame returns nothing, and sets bytes_to_skip to its size. The next round discards these bytes, and reads
+     * the frame after them. If only some of the bytes have arrived, the buffer is then empty: read_frame sets *ret_has
+     * to false, and later calls discard the rest.
      *
-     * But a peer that is not a known member may send only small frames. If read_frame meets a larger one, it sets
-     * bytes_to_skip to the frame's size. The loop discards that many bytes, and goes on to the next frame. If some of the
-     * bytes have not arrived yet, read_frame finds no data, and later calls discard them. After an error, bytes_to_skip is
-     * 0, so the loop ends. */
+     * Whenever read_frame returns a frame or an error, bytes_to_skip is 0, so the loop ends. */
     enum err err;
     do {
         size_t skipped = MIN(reader->bytes_to_skip, reader->buf.len - reader->at);

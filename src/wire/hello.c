@@ -68,13 +68,15 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_u16(codec, &hello->version_max, UINT16_MAX);
     codec_u8(codec, &hello->lane, HELLO_LANES - 1);
 
-    /* `incarnation` identifies the sender's data directory, and `boot` counts its starts. */
+    /* `incarnation` identifies the sender's data directory, `boot` counts its starts, and `nonce` is a random id of the
+     * current start. feature_level says which commands and formats its build can read. */
     CODEC_NUMBERS(codec, &hello->node, &hello->to, &hello->incarnation, &hello->boot);
     codec_fixed(codec, hello->nonce, sizeof(hello->nonce));
     codec_u32(codec, &hello->feature_level, UINT32_MAX);
     codec_u32(codec, &hello->slot_count, SLOTS_MAX);
     cluster_identity_fields(codec, &hello->identity);
 
+    /* `identity` above is the cluster's random id, whereas cluster_id is its configured name. */
     codec_block(codec, &hello->cluster_id, WIRE_CLUSTER_ID_MAX_BYTES);
     codec_block(codec, &hello->peer_address, WIRE_ADDRESS_MAX_BYTES);
     codec_block(codec, &hello->http_address, WIRE_ADDRESS_MAX_BYTES);
@@ -84,6 +86,8 @@ static void hello_fields(struct codec *codec, struct hello *hello)
 
     codec_string(codec, hello->name, sizeof(hello->name));
     codec_string(codec, hello->to_name, sizeof(hello->to_name));
+
+    /* A restore from a backup makes a second cluster. If the two meet, their `standing` helps to decide which stops. */
     codec_u8(codec, &hello->standing.stage, CLUSTER_STAGES - 1);
     codec_bool(codec, &hello->standing.is_living);
 

@@ -127,7 +127,6 @@ enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *
     struct members founders = {0};
     struct bytes table;
 
-    /* Read the two parts of the row: the identity, and the encoded table of the founders. */
     cluster_identity_fields(&codec, &identity);
     codec_block(&codec, &table, MEMBERS_MAX_BYTES);
     if (!codec_is_done(&codec) || cluster_identity_is_none(&identity))

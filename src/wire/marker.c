@@ -7,7 +7,7 @@
  * The replica stores a marker while the install runs, so that it knows after a restart that its rows are incomplete.
  *
  * Terms:
- * - The *session* is the id of the install.
+ * - The *session* is the id of the install. It is never 0.
  * - The *kind* is full (all rows are sent) or delta (only the rows that have changed).
  * - *from* is the id of the leader that sends the rows, and *term* is the Raft term (the number of the election) in
  *   which the replica accepted the install.
@@ -55,6 +55,8 @@ enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why)
 
     bool is_known_kind = install->kind == RAFT_DELTA || install->kind == RAFT_FULL;
     bool is_valid = !reader.failed && version == VERSION && is_known_kind && install->session != 0;
+
+    /* The rest of the bytes is the configuration. */
     if (!is_valid ||
         wire_config_decode(bytes_of(reader.at, reader_left(&reader)), &install->config, /* why */ NULL) != OK)
         return why_set(why, ERR_CORRUPT, "the marker of an unfinished install is damaged");

@@ -137,7 +137,7 @@ static void printable_string_field(struct codec *codec, char *value, size_t size
 static void row_fields(struct codec *codec, struct members_row *row)
 {
     codec_u64(codec, &row->id, WIRE_NODE_ID_MAX);
-    codec_u8(codec, &row->state, MEMBERS_REMOVED);
+    codec_u8(codec, &row->state, /* max */ MEMBERS_REMOVED);
     CODEC_NUMBERS(codec, &row->incarnation);
     codec_u32(codec, &row->feature_level, UINT32_MAX);
 
@@ -160,7 +160,7 @@ static void place_fields(struct codec *codec, struct members_place *place)
 static void previous_row_fields(struct codec *codec, struct members_was *was)
 {
     codec_u64(codec, &was->id, WIRE_NODE_ID_MAX);
-    codec_u8(codec, &was->state, MEMBERS_LEAVING);
+    codec_u8(codec, &was->state, /* max */ MEMBERS_LEAVING);
 }
 
 /* Writes or reads the placement that a slot had before an operation. */
@@ -174,18 +174,19 @@ static void previous_place_fields(struct codec *codec, struct members_moved *mov
  * means that there is no operation, so no fields follow it. */
 static void operation_fields(struct codec *codec, struct members_operation *operation)
 {
-    codec_u8(codec, &operation->state, MEMBERS_OPERATION_CANCELLED);
+    codec_u8(codec, &operation->state, /* max */ MEMBERS_OPERATION_CANCELLED);
     if (operation->state == MEMBERS_OPERATION_NONE)
         return;
 
-    codec_u8(codec, &operation->what, UINT8_MAX); /* enum node_member_what */
-    CODEC_NUMBERS(codec, &operation->revision);   /* of the table that the operation has created */
-    codec_u64(codec, &operation->node, WIRE_NODE_ID_MAX);
-    codec_u64(codec, &operation->replaced, WIRE_NODE_ID_MAX);
+    codec_u8(codec, &operation->what, UINT8_MAX);             /* the kind of change: enum node_member_what */
+    CODEC_NUMBERS(codec, &operation->revision);               /* of the table that the operation has created */
+    codec_u64(codec, &operation->node, WIRE_NODE_ID_MAX);     /* the member that it adds or changes */
+    codec_u64(codec, &operation->replaced, WIRE_NODE_ID_MAX); /* the member that `node` replaces, or 0 */
     CODEC_NUMBERS(codec, &operation->started_ms, &operation->ended_ms);
-    codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
 
-    /* A cancellation restores these: the states of the members and the places of the slots before the operation. */
+    /* A cancellation restores these values from before the operation: the number of replicas per slot (0 if it is
+     * unchanged), the states of the members, and the places of the slots. */
+    codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
     CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, previous_row_fields);
     CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, previous_place_fields);
 }

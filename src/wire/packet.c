@@ -179,7 +179,7 @@ static void read_entry(struct packet_codec *frame, struct raft_pos previous_pos,
     uint64_t term_increase;
 
     codec_u8(codec, &ret->kind, /* max */ RAFT_ENTRY_CONFIG);
-    codec_u64(codec, &term_increase, UINT64_MAX - previous_pos.term);
+    codec_u64(codec, &term_increase, /* max */ UINT64_MAX - previous_pos.term); /* the sum must not overflow */
     codec_block(codec, &payload, COMMAND_MAX_BYTES);
     ret->pos = (struct raft_pos){previous_pos.term + term_increase, previous_pos.index + 1};
     codec_check(codec, ret->kind >= RAFT_ENTRY_EMPTY && ret->pos.term > 0); /* EMPTY is the lowest kind */
@@ -219,6 +219,7 @@ static void entries_fields(struct packet_codec *frame, struct raft_packet *packe
         return;
     }
 
+    /* Only a reader gets here. codec_count has set `count` from the input. */
     if (codec->in.failed)
         return;
     struct raft_entry *entries = arena_zero(codec->arena, count * sizeof(*entries));
@@ -247,7 +248,7 @@ static void packet_fields(struct packet_codec *frame, struct raft_packet *packet
     codec_u16(codec, &mask, FIELD_ALL);
     codec_u64(codec, &packet->from, WIRE_NODE_ID_MAX);
     codec_u64(codec, &packet->to, WIRE_NODE_ID_MAX);
-    codec_check(codec, packet->kind != 0 && packet->from != 0 && packet->to != 0);
+    codec_check(codec, packet->kind != 0 && packet->from != 0 && packet->to != 0); /* kinds and ids begin at 1 */
     CODEC_NUMBERS(codec, &packet->from_boot, &packet->term);
 
     if (mask & FIELD_FLAGS)
@@ -319,6 +320,7 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     if (body_bytes + packet_max_bytes(packet) > out->body_max_bytes)
         return false;
 
+    /* Only a reader enforces entries_left. For this writer, the limit was checked above. */
     struct packet_codec frame = {.codec = codec_writer(out->buf), .entries_left = WIRE_FRAME_ENTRIES_MAX};
     packet_fields(&frame, (struct raft_packet *)packet);
     out->packets_count++;
@@ -380,7 +382,10 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
     }
 
     packet_in_done(&in);
-    if (frame.config_err == ERR_WRONG_FORMAT) /* set by read_config */
+
+    /* The codec records only that it has failed. If a Raft configuration in a packet was the cause, config_err has the
+     * reason, so that an unknown version is not reported as damage. */
+    if (frame.config_err == ERR_WRONG_FORMAT)
         return why_set(why, ERR_WRONG_FORMAT, "packet %u of %u has a configuration of an unknown version", read_count,
                        count);
     return why_set(why, ERR_BAD_FORMAT, "packet %u of %u is invalid", read_count, count);
