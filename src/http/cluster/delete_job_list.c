@@ -319,5 +319,5 @@ void delete_jobs_list(struct request *req, struct job_list *list)
     listing->source = source_for(list);
 
     /* The reply says for each job whether all consumers have confirmed it. So fetch the consumers first. */
-    confirmations_ask(req, on_consumers_read);
+    confirmations_read_consumers(req, on_consumers_read);
 }

@@ -228,7 +228,7 @@ static bool reply_if_missing(struct request *req, const struct job_request *job)
 }
 
 /* Fills job->confirmations with the consumers that the job concerns, and whether each has confirmed it. Call it
- * after confirmations_ask has read the consumers. */
+ * after confirmations_read_consumers has read the consumers. */
 static enum err update_confirmations(struct request *req, struct job_request *job, struct why *why)
 {
     const struct job_sum *sum = sum_of(job);
@@ -238,7 +238,7 @@ static enum err update_confirmations(struct request *req, struct job_request *jo
                                         .indexes = job->indexes_to_confirm,
                                         .slots_count = slots,
                                         .is_incomplete = may_delete_more};
-    return confirmations_take(req, &deletes, &job->confirmations, why);
+    return confirmations_compute(req, &deletes, &job->confirmations, why);
 }
 
 /* ---- showing ---------------------------------------------------------------------------------- */
@@ -523,7 +523,7 @@ static void on_consumers_read(struct request *req)
 static void on_job_read(struct request *req)
 {
     if (!reply_if_missing(req, req->state))
-        confirmations_ask(req, on_consumers_read);
+        confirmations_read_consumers(req, on_consumers_read);
 }
 
 /* Parses the query parameters wait_for (the state to wait for) and wait (for how long). Both are optional, but wait
@@ -541,7 +541,7 @@ static enum err parse_wait(struct request *req, struct job_request *job, struct 
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'purged' or 'confirmed'");
 
     job->next_pause_ms = FIRST_PAUSE_MS;
-    return confirmations_read_wait(req, /* needs_wait_for */ true, &job->wait_until_ms, why);
+    return confirmations_parse_wait(req, /* needs_wait_for */ true, &job->wait_until_ms, why);
 }
 
 void delete_jobs_show(struct request *req, uint64_t number)
@@ -565,7 +565,7 @@ void job_certificate_run(struct request *req)
     job->wait_for = WAIT_PURGED;
     job->next_pause_ms = FIRST_PAUSE_MS;
 
-    enum err err = confirmations_read_wait(req, /* needs_wait_for */ false, &job->wait_until_ms, &why);
+    enum err err = confirmations_parse_wait(req, /* needs_wait_for */ false, &job->wait_until_ms, &why);
     if (err == OK && req->name.len > DELETE_TEXT_MAX_BYTES) /* a query to the slots cannot carry a longer id */
         err = why_set(&why, ERR_NOT_FOUND, "no job has an id of %zu bytes", req->name.len);
 

@@ -3,7 +3,7 @@
  * the channels that match a filter (base/consumer.h).
  *
  * A request has three steps, and waits for other threads or nodes between them. First it reads all consumers from
- * slot 0 (confirmations_ask, load_consumers_or_fail). Then a PUT or DELETE sends one CONSUMER command to slot 0
+ * slot 0 (confirmations_read_consumers, load_consumers_or_fail). Then a PUT or DELETE sends one CONSUMER command to slot 0
  * (send_command), after which a PUT continues as a GET. Last, a GET asks every slot for each consumer's lag
  * (read_lags), and replies.
  *
@@ -67,7 +67,7 @@ static struct consumers_request *new_state(struct request *req)
 static void read_consumers_or_refuse(struct request *req, enum err err, const struct why *why, request_handler *next)
 {
     if (err == OK)
-        confirmations_ask(req, next);
+        confirmations_read_consumers(req, next);
     else
         reply_problem(req, err, why);
 }
@@ -272,7 +272,7 @@ static void continue_list(struct request *req)
 void consumers_run(struct request *req)
 {
     new_state(req);
-    confirmations_ask(req, continue_list);
+    confirmations_read_consumers(req, continue_list);
 }
 
 /* Continues the GET of one consumer after slot 0 was read. */

@@ -241,7 +241,7 @@ static void on_consumers_read(struct request *req)
                                             .indexes = &state->log_index,
                                             .first_slot = req->slot,
                                             .slots_count = 1};
-    enum err err = confirmations_take(req, &this_delete, &state->confirmations, /* why */ NULL);
+    enum err err = confirmations_compute(req, &this_delete, &state->confirmations, /* why */ NULL);
     (void)err; /* if slot 0 could not be read, the reply says that the consumers are unknown */
 
     /* The replicas have nothing to add if the proof says that all have purged the delete. And they are asked only once
@@ -279,7 +279,7 @@ static void on_record_read(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        confirmations_ask(req, on_consumers_read);
+        confirmations_read_consumers(req, on_consumers_read);
 }
 
 /* Starts reading the record of the delete and its proof. Each round begins here. */
@@ -319,7 +319,7 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
     if (has_wait_for && state->wait_for == WAIT_NONE)
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'applied', 'purged' or 'confirmed'");
 
-    return confirmations_read_wait(req, /* needs_wait_for */ true, &state->until_ms, why);
+    return confirmations_parse_wait(req, /* needs_wait_for */ true, &state->until_ms, why);
 }
 
 /* Starts a request for the status of a delete or, with is_certificate, for its certificate.
@@ -336,7 +336,7 @@ static void start_status(struct request *req, bool is_certificate)
 
     enum err err = read_delete_id(req, state, &why);
     if (err == OK && is_certificate)
-        err = confirmations_read_wait(req, /* needs_wait_for */ false, &state->until_ms, &why);
+        err = confirmations_parse_wait(req, /* needs_wait_for */ false, &state->until_ms, &why);
     else if (err == OK)
         err = read_wait(req, state, &why);
 

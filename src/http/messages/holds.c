@@ -295,7 +295,7 @@ static void set_hold(struct request *req)
     } else if (exists) {
         /* This is a retry. Slot 0 has the hold, but other slots may still lack it. */
         state->hold = holds->items[at]; /* the reply shows the original time and operator */
-        rules_update_copy(req);
+        rules_update_send_copies(req);
     } else {
         /* The hold records the first revision of the list that has it, which is the one proposed here. */
         state->hold.revision = state->update.all.revision + 1;
@@ -392,7 +392,7 @@ static void lift_hold(struct request *req)
     if (!exists) {
         /* The reply will be 404, which must mean that no slot has the hold. But an earlier DELETE may have failed after
          * it removed the hold from slot 0 only. So first copy slot 0's list to the others, even in a dry run. */
-        rules_update_copy(req);
+        rules_update_send_copies(req);
     } else if (state->is_dry_run) {
         rules_update_dry_run(req, &(struct msg_rules_query){.hold_to_lift = state->hold.name}, reply_expiring_counts);
     } else {

@@ -104,14 +104,14 @@ static enum err check_payload_size(struct request *req, struct message_input *it
     return OK;
 }
 
-/* Sets *ret to the payload's encoding. name is the member 'payload_encoding', or NULL. Without it, the type of the
+/* Sets *ret to the payload's encoding. encoding_name is the member 'payload_encoding', or NULL. Without it, the type of the
  * payload decides. A number, a boolean or null is then refused: it is more often a missing pair of quotes or an
  * unset variable than a message. */
-static enum err read_encoding(struct request *req, struct message_input *item, const struct jvalue *name,
+static enum err read_encoding(struct request *req, struct message_input *item, const struct jvalue *encoding_name,
                               const struct jvalue *payload, uint8_t *ret)
 {
-    if (name != NULL) {
-        if (name->kind != JVALUE_STRING || !payload_encoding_parse(name->string, ret))
+    if (encoding_name != NULL) {
+        if (encoding_name->kind != JVALUE_STRING || !payload_encoding_parse(encoding_name->string, ret))
             return fail_must_be(req, item, "payload_encoding", "\"utf8\", \"json\" or \"base64\"");
         if (*ret != PAYLOAD_JSON && payload->kind != JVALUE_STRING)
             return fail_must_be(req, item, "payload", "a string with this 'payload_encoding'");
@@ -236,11 +236,12 @@ static enum err read_edit_and_expiry(struct request *req, struct message_input *
         return err;
 
     message->edits = (uint32_t)(version - 1);
-    if ((version > 1) != (message->edited_ms != 0))
+    bool is_edited = version > 1;
+    if (is_edited != (message->edited_ms != 0))
         return why_set(why, ERR_BAD_PARAMETER, "'edited_at' and a 'version' above 1 must be given together");
-    if (version > 1 && (sent_ms == 0 || message->edited_ms < sent_ms))
+    if (is_edited && (sent_ms == 0 || message->edited_ms < sent_ms))
         return why_set(why, ERR_BAD_PARAMETER, "'edited_at' needs a 'timestamp' that is not after it");
-    if (version > 1 && message->edited_ms > node_time_ms(http_node(req->http)))
+    if (is_edited && message->edited_ms > node_time_ms(http_node(req->http)))
         return why_set(why, ERR_TIMESTAMP_IN_FUTURE, "'edited_at' is in the future");
 
     if (expires_ms == 0)
@@ -282,7 +283,7 @@ static enum err read_import_position(struct request *req, const struct jvalue *o
 
 /* Reads the optional members with which an imported message keeps its times, version and seq, and its import position.
  * An ordinary send has none of them. */
-static enum err read_original(struct request *req, struct message_input *item, const struct jvalue *object)
+static enum err read_import_members(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     struct command_original *original = &item->original;
     struct why why;
@@ -395,7 +396,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     const struct jvalue *ttl = jvalue_find(value, "ttl");
     if (err == OK && ttl != NULL) /* a JSON number is parsed from its raw text */
         err = parse_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
-    return err == OK ? read_original(req, item, value) : err;
+    return err == OK ? read_import_members(req, item, value) : err;
 }
 
 enum err message_input_read_raw(struct request *req, struct message_input *item)

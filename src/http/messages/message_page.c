@@ -231,7 +231,7 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
 
 /* Returns whether an ascending page takes the first messages of its range, and not the last ones. It does if the
  * request has a lower bound, or has `order=asc` and no bound at all. */
-static bool begins_at_start(const struct query *query)
+static bool wants_oldest_messages(const struct query *query)
 {
     bool has_lower_bound = query_has(query, "start_seq") || query_has(query, "after_seq") || query_has(query, "since");
     bool has_upper_bound = query_has(query, "end_seq") || query_has(query, "before_seq") || query_has(query, "until");
@@ -265,10 +265,10 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
     query->limit = (uint32_t)limit;
 
     /* For a first page in ascending order, choose at which end of the range it lies. By default it has the newest
-     * messages, as in a chat window. It has the oldest if the client gave a starting point (begins_at_start). For later
+     * messages, as in a chat window. It has the oldest if the client gave a starting point (wants_oldest_messages). For later
      * pages, read_cursor has restored this choice. */
     if (!query_has(&req->query, "cursor"))
-        query->newest = !query->descending && !begins_at_start(&req->query);
+        query->newest = !query->descending && !wants_oldest_messages(&req->query);
     return err;
 }
 
@@ -412,10 +412,10 @@ static uint64_t covered_seq(const struct page_state *state, const struct msg_pag
 {
     const struct msg_page_query *query = &state->query;
     bool is_range = state->seqs == NULL && !state->has_client_msg_no;
-    bool moves_up = !query->descending && !query->newest;
+    bool goes_up = !query->descending && !query->newest;
 
     /* The client pages from old to new, and has not reached the end. It still needs the messages of the next page. */
-    if (is_range && moves_up && has_next_page(page))
+    if (is_range && goes_up && has_next_page(page))
         return page->next_seq - 1;
 
     /* In any other case, the client has seen the top of its range: either this is the last page upwards, or the pages
@@ -481,7 +481,7 @@ static enum err fetch_page_and_position(struct request *req, struct page_state *
     return OK;
 }
 
-static void take_page(struct request *req);
+static void continue_after_read(struct request *req);
 
 /* A search by client_msg_no scans a limited number of messages in each step, so a step can end with an empty page. To
  * spare the client a request, this function then schedules another step, up to HTTP_SEARCH_PIECES in all. Returns true
@@ -498,17 +498,17 @@ static bool continue_search(struct request *req, struct page_state *state, const
         return false;
 
     /* The first step has already waited until the store was up to date, so no new READ is needed. Only replace the
-     * query in req->call by one that starts after this page. take_page then runs it. */
+     * query in req->call by one that starts after this page. continue_after_read then runs it. */
     state->next_seq = page->next_seq;
     req->queries_count = 0; /* drops the previous query */
     add_page_query(req, state);
     req->call.read.queries = req->queries;
-    request_yield(req, take_page);
+    request_yield(req, continue_after_read);
     return true;
 }
 
 /* Runs when the READ has ended. Fetches the page and replies with it, or with 304 if the client already has it. */
-static void take_page(struct request *req)
+static void continue_after_read(struct request *req)
 {
     struct page_state *state = req->state;
     struct msg_page page = {.messages = NULL};
@@ -534,7 +534,7 @@ static void take_page(struct request *req)
 }
 
 /* Handles GET .../messages: parses which messages the client wants, and how fresh they must be (the read options).
- * Then starts the READ, after which take_page replies. */
+ * Then starts the READ, after which continue_after_read replies. */
 void messages_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -551,7 +551,7 @@ void messages_run(struct request *req)
     req->is_long =
         state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS || state->has_client_msg_no;
     add_page_query(req, state);
-    read_options_start(req, &state->options, take_page);
+    read_options_start(req, &state->options, continue_after_read);
 }
 
 /* ---- a single message ------------------------------------------------------------------------ */
@@ -575,7 +575,7 @@ static void reply_raw(struct request *req, const struct msg_message *message)
 
 /* Replies that a message cannot be read. For a deleted one, the reply has the id of the delete. delete_index is the
  * log index of that delete, or 0 if it is not known. */
-static void refuse_message(struct request *req, enum err err, const struct why *why, uint64_t delete_index)
+static void reply_message_error(struct request *req, enum err err, const struct why *why, uint64_t delete_index)
 {
     reply_problem_begin(req, err, why);
     if (err == ERR_SEQ_DELETED) {
@@ -602,7 +602,7 @@ static void reply_message(struct request *req)
      * it was read, use that of the READ. */
     reply_set_applied_header(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
-        refuse_message(req, err, &why, answer.delete_index);
+        reply_message_error(req, err, &why, answer.delete_index);
         return;
     }
 

@@ -18,7 +18,7 @@
 
 struct limits_request {
     struct read_options options; /* for GET */
-    struct retention values;
+    struct retention limits;
 };
 
 /* Writes a member with a duration in the largest unit that divides it: "30d", "36h", "90s", "1500ms". 0 is written
@@ -52,14 +52,14 @@ void retention_limits_write(struct buf *out, const struct retention *limits, boo
 }
 
 /* Replies with the limits. dry_run_counts is what a dry run would delete; NULL if this is not a dry run. */
-static void reply_limits(struct request *req, const struct limits_request *limits,
+static void reply_limits(struct request *req, const struct limits_request *state,
                          const struct msg_rules *dry_run_counts)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
-    retention_limits_write(out, &limits->values, /* is_rule */ false);
+    retention_limits_write(out, &state->limits, /* is_rule */ false);
     if (dry_run_counts != NULL) {
         jwrite_member_bool(out, "dry_run", true);
         jwrite_member_u64(out, "message_count", dry_run_counts->messages);
@@ -73,48 +73,48 @@ static void reply_limits(struct request *req, const struct limits_request *limit
 /* Continues a GET after the channel's state was read. */
 static void reply_stored_limits(struct request *req)
 {
-    struct limits_request *limits = req->state;
+    struct limits_request *state = req->state;
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
         return; /* the read has failed, and the client has been sent the error */
-    limits->values.max_age_ms = channel.retention_max_age_ms;
-    limits->values.max_messages = channel.retention_max_messages;
-    limits->values.max_bytes = channel.retention_max_bytes;
-    reply_limits(req, limits, /* dry_run_counts */ NULL);
+    state->limits.max_age_ms = channel.retention_max_age_ms;
+    state->limits.max_messages = channel.retention_max_messages;
+    state->limits.max_bytes = channel.retention_max_bytes;
+    reply_limits(req, state, /* dry_run_counts */ NULL);
 }
 
 void retention_get_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct limits_request *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
+    struct limits_request *state = req->state = arena_zero(&req->arena, sizeof(*state));
     request_ask(req, MSG_QUERY_CHANNEL);
-    enum err err = read_options_parse(req, &limits->options, &why);
+    enum err err = read_options_parse(req, &state->options, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        read_options_start(req, &limits->options, reply_stored_limits);
+        read_options_start(req, &state->options, reply_stored_limits);
 }
 
 /* ---- PUT and DELETE ------------------------------------------------------------------------------------ */
 /* Runs when the command that sets or removes the limits has ended. */
 static void reply_after_command(struct request *req)
 {
-    const struct limits_request *limits = req->state;
+    const struct limits_request *state = req->state;
     reply_set_applied_header(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
     msg_result_free(req->call.result);
-    reply_limits(req, limits, /* dry_run_counts */ NULL);
+    reply_limits(req, state, /* dry_run_counts */ NULL);
 }
 
 /* Sends the command that replaces the channel's limits, and then replies. */
-static void store_limits(struct request *req, const struct limits_request *limits)
+static void store_limits(struct request *req, const struct limits_request *state)
 {
     struct command command = {.kind = COMMAND_SET_RETENTION,
                               .set_retention = {.channel = req->channel,
-                                                .max_age_ms = limits->values.max_age_ms,
-                                                .max_messages = limits->values.max_messages,
-                                                .max_bytes = limits->values.max_bytes}};
+                                                .max_age_ms = state->limits.max_age_ms,
+                                                .max_messages = state->limits.max_messages,
+                                                .max_bytes = state->limits.max_bytes}};
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, reply_after_command);
 }
@@ -136,7 +136,7 @@ static void reply_dry_run(struct request *req)
 
 /* Starts counting the messages that the limits would delete. The query for that takes a rule, so the limits become a
  * rule for this channel alone, with an arbitrary name. */
-static void start_dry_run(struct request *req, const struct limits_request *limits)
+static void start_dry_run(struct request *req, const struct limits_request *state)
 {
     request_ask(req, MSG_QUERY_RULES)->rules =
         (struct msg_rules_query){.tries_rule = true,
@@ -144,7 +144,7 @@ static void start_dry_run(struct request *req, const struct limits_request *limi
                                  .rule = {.name = bytes_of_string("channel"),
                                           .channel_type = type_filter_of(req->channel.type),
                                           .channel_prefix = req->channel.id,
-                                          .limits = limits->values}};
+                                          .limits = state->limits}};
     req->is_long = true; /* counting may wait for the disk */
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, reply_dry_run);
@@ -179,14 +179,14 @@ void retention_put_run(struct request *req)
 {
     const struct jvalue *body = NULL;
     struct why why = {.err = OK};
-    struct limits_request *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
+    struct limits_request *state = req->state = arena_zero(&req->arena, sizeof(*state));
     bool is_dry_run = false;
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &is_dry_run, &why);
     if (err == OK)
-        err = retention_limits_read(body, &limits->values, &why);
-    if (err == OK && retention_is_none(&limits->values))
+        err = retention_limits_read(body, &state->limits, &why);
+    if (err == OK && retention_is_none(&state->limits))
         err = why_set(&why, ERR_BAD_PARAMETER,
                       "at least one of 'max_age', 'max_messages' and 'max_bytes' is needed; use "
                       "DELETE to remove all limits");
@@ -194,23 +194,23 @@ void retention_put_run(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else if (is_dry_run)
-        start_dry_run(req, limits);
+        start_dry_run(req, state);
     else
-        store_limits(req, limits);
+        store_limits(req, state);
 }
 
 /* Continues a DELETE after the channel's state was read. The limits in the request's state are all 0, so sending
  * them removes the stored ones. If the channel has none, nothing is written to the Raft log. */
 static void remove_limits(struct request *req)
 {
-    const struct limits_request *limits = req->state;
+    const struct limits_request *state = req->state;
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
         return; /* the read has failed, and the client has been sent the error */
     if (channel.retention_max_age_ms == 0 && channel.retention_max_messages == 0 && channel.retention_max_bytes == 0)
-        reply_limits(req, limits, /* dry_run_counts */ NULL);
+        reply_limits(req, state, /* dry_run_counts */ NULL);
     else
-        store_limits(req, limits);
+        store_limits(req, state);
 }
 
 void retention_delete_run(struct request *req)

@@ -21,7 +21,7 @@
  * not use up RULES_MAX. */
 enum { LIMITED_RULES_MAX = 16 };
 
-struct rules {
+struct rules_request {
     struct rules_update update; /* must be the first member */
     struct retention_rule rule; /* PUT: the rule of the request. DELETE: the rule that is removed */
     bool is_delete, is_dry_run;
@@ -34,9 +34,9 @@ static enum err check_rule_access(struct request *req, const struct retention_ru
     return access_check_selection(req, &filter, why);
 }
 
-static struct rules *new_state(struct request *req)
+static struct rules_request *new_state(struct request *req)
 {
-    return req->state = arena_zero(&req->arena, sizeof(struct rules));
+    return req->state = arena_zero(&req->arena, sizeof(struct rules_request));
 }
 
 /* Returns the index that a rule of this name has, or would get, in the sorted list. */
@@ -81,7 +81,7 @@ static void reply_rule(struct request *req, const struct retention_rule *rule)
 /* Continues a GET when the list was read. Replies with the rules that the caller may see. */
 static void reply_list(struct request *req)
 {
-    const struct retention_rules all = ((const struct rules *)req->state)->update.all;
+    const struct retention_rules all = ((const struct rules_request *)req->state)->update.all;
     buf_append_string(&req->out, "{\"rules\":[");
     for (uint32_t i = 0; i < all.count; i++) {
         if (check_rule_access(req, &all.items[i], /* why */ NULL) != OK)
@@ -106,7 +106,7 @@ void rules_run(struct request *req)
  * deletes. */
 static void reply_dry_run(struct request *req)
 {
-    const struct rules *state = req->state;
+    const struct rules_request *state = req->state;
     write_rule_unclosed(&req->out, &state->rule);
     jwrite_member_bool(&req->out, "dry_run", true);
     jwrite_member_u64(&req->out, "message_count", state->update.counted.messages);
@@ -121,7 +121,7 @@ static void reply_dry_run(struct request *req)
  * DELETE that found no rule, state->rule is empty, and the reply is 404. */
 static void reply_after_change(struct request *req)
 {
-    const struct rules *state = req->state;
+    const struct rules_request *state = req->state;
     bool exists = state->rule.name.len > 0;
     if (exists)
         log_info("http", state->is_delete ? "removed a retention rule" : "set a retention rule", "rule=%.*s token=%s",
@@ -131,31 +131,31 @@ static void reply_after_change(struct request *req)
 
 /* Checks that the caller may add another rule. The cluster can have RULES_MAX rules, and one limited token can have
  * LIMITED_RULES_MAX of them. */
-static enum err check_rule_limit(struct request *req, const struct retention_rules *all, struct why *why)
+static enum err check_room_for_rule(struct request *req, const struct retention_rules *all, struct why *why)
 {
     /* Count the caller's rules. A rule does not record which token set it. So count every rule that some limited token
      * has set and that the caller can see. */
-    uint32_t limited_count = 0;
+    uint32_t caller_rules_count = 0;
     for (uint32_t i = 0; i < all->count; i++)
         if (all->items[i].is_of_limited_token && check_rule_access(req, &all->items[i], /* why */ NULL) == OK)
-            limited_count++;
+            caller_rules_count++;
 
     if (all->count == RULES_MAX)
         return why_set(why, ERR_CONFLICT, "there are %d rules, and no more are allowed: remove one", RULES_MAX);
-    if (limited_count >= LIMITED_RULES_MAX && !access_is_unlimited(req))
+    if (caller_rules_count >= LIMITED_RULES_MAX && !access_is_unlimited(req))
         return why_set(why, ERR_CONFLICT, "a token for some channels can have at most %d rules: remove one",
                        LIMITED_RULES_MAX);
     return OK;
 }
 
-/* Applies the request to the list in state->update.all. A PUT inserts state->rule at index `at`. drops_old: the rule
+/* Applies the request to the list in state->update.all. A PUT inserts state->rule at index `at`. removes_old: the rule
  * that is now at that index is removed, because a PUT replaces it or a DELETE names it. */
-static void change_list(struct request *req, struct rules *state, uint32_t at, bool drops_old)
+static void change_list(struct request *req, struct rules_request *state, uint32_t at, bool removes_old)
 {
     struct retention_rules *all = &state->update.all;
     struct retention_rule *items = arena_alloc(&req->arena, (all->count + 1) * sizeof(*items));
     uint32_t count = 0;
-    uint32_t rest_start = drops_old ? at + 1 : at;
+    uint32_t rest_start = removes_old ? at + 1 : at;
     for (uint32_t i = 0; i < at; i++)
         items[count++] = all->items[i];
     if (!state->is_delete)
@@ -172,7 +172,7 @@ static void change_list(struct request *req, struct rules *state, uint32_t at, b
 static enum err check_permission(struct request *req, const struct retention_rule *old, bool is_visible,
                                  struct why *why)
 {
-    const struct rules *state = req->state;
+    const struct rules_request *state = req->state;
     if (is_visible && !old->is_of_limited_token && !access_is_unlimited(req))
         return why_set(why, ERR_FORBIDDEN,
                        "a token for all channels has set the rule '%.*s', and only such a token can change it",
@@ -181,7 +181,7 @@ static enum err check_permission(struct request *req, const struct retention_rul
         return OK;
 
     if (old == NULL)
-        return check_rule_limit(req, &state->update.all, why);
+        return check_room_for_rule(req, &state->update.all, why);
     if (!is_visible)
         return why_set(why, ERR_FORBIDDEN, "a rule for other channels has the name '%.*s': use another name",
                        (int)req->name.len, (const char *)req->name.data);
@@ -191,9 +191,9 @@ static enum err check_permission(struct request *req, const struct retention_rul
 /* Removes the rule at index `at`, and sends the new list to the slots. */
 static void remove_rule(struct request *req, uint32_t at)
 {
-    struct rules *state = req->state;
+    struct rules_request *state = req->state;
     state->rule = state->update.all.items[at]; /* the reply shows the removed rule */
-    change_list(req, state, at, /* drops_old */ true);
+    change_list(req, state, at, /* removes_old */ true);
     rules_update_propose(req);
 }
 
@@ -201,16 +201,16 @@ static void remove_rule(struct request *req, uint32_t at)
  * slot 0 and then failed. Other slots would still apply that rule, so they first get a copy of the list. */
 static void finish_without_rule(struct request *req)
 {
-    struct rules *state = req->state;
+    struct rules_request *state = req->state;
     state->rule = (struct retention_rule){0}; /* makes reply_after_change send 404 */
-    rules_update_copy(req);
+    rules_update_send_copies(req);
 }
 
 /* Carries out a PUT or DELETE of the rule named req->name, after the list was read from slot 0. If another request
  * changes the list first, this function runs again with the new list. */
 static void put_or_delete_rule(struct request *req)
 {
-    struct rules *state = req->state;
+    struct rules_request *state = req->state;
     struct why why = {.err = OK};
     bool exists;
     uint32_t at = find_rule(&state->update.all, req->name, &exists); /* where the rule is, or belongs */
@@ -227,13 +227,13 @@ static void put_or_delete_rule(struct request *req)
     } else if (state->is_dry_run) {
         rules_update_dry_run(req, &(struct msg_rules_query){.tries_rule = true, .rule = state->rule}, reply_dry_run);
     } else {
-        change_list(req, state, at, /* drops_old */ exists);
+        change_list(req, state, at, /* removes_old */ exists);
         rules_update_propose(req); /* stores the list; the reply follows once all slots have a copy */
     }
 }
 
 /* Parses the body of a PUT into state->rule, and checks that the caller's token covers the rule's channels. */
-static enum err read_body(struct request *req, struct rules *state, struct why *why)
+static enum err read_body(struct request *req, struct rules_request *state, struct why *why)
 {
     struct retention_rule *rule = &state->rule;
     const struct jvalue *body = NULL;
@@ -267,7 +267,7 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
 /* Starts a PUT or DELETE. If parsing it has failed with err, replies with that. */
 static void begin_change(struct request *req, enum err err, const struct why *why)
 {
-    struct rules *state = req->state;
+    struct rules_request *state = req->state;
     state->update.decide = put_or_delete_rule;
     state->update.done = reply_after_change;
     if (err == OK)
@@ -279,7 +279,7 @@ static void begin_change(struct request *req, enum err err, const struct why *wh
 void rule_put_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct rules *state = new_state(req);
+    struct rules_request *state = new_state(req);
     enum err err = read_body(req, state, &why);
     begin_change(req, err, &why);
 }

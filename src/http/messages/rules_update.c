@@ -14,7 +14,7 @@
 #include "http/request/slot_commands.h"
 
 /* Runs when slot 0 was read. Stores its rules in update->all, and lets the caller of rules_update_begin continue. */
-static void take_rules(struct request *req)
+static void continue_after_read(struct request *req)
 {
     struct rules_update *update = req->state;
     struct msg_answer answer;
@@ -36,7 +36,7 @@ static void take_rules(struct request *req)
 static void read_rules(struct request *req)
 {
     request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, take_rules);
+    request_wait_calls(req, &req->call, 1, continue_after_read);
 }
 
 void rules_update_begin(struct request *req)
@@ -46,7 +46,7 @@ void rules_update_begin(struct request *req)
     read_rules(req);
 }
 
-void rules_update_copy(struct request *req)
+void rules_update_send_copies(struct request *req)
 {
     const struct rules_update *update = req->state;
     if (update->all.revision == 0) { /* there never was a rule or a hold */
@@ -68,7 +68,7 @@ static void continue_after_proposal(struct request *req)
     bool is_accepted = req->call.result->has_set_rules;
     node_call_free_result(&req->call);
     if (is_accepted)
-        rules_update_copy(req);
+        rules_update_send_copies(req);
     else
         read_rules(req);
 }
@@ -95,7 +95,7 @@ void rules_update_propose(struct request *req)
 /* ---- dry runs --------------------------------------------------------------------------------- */
 
 /* Callback of the dry run's scan. Sets *ret to the query that counts what the change would delete in `slot`. */
-static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+static void build_count_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct rules_update *update = (const struct rules_update *)scan;
     (void)limit; /* the answer is a count */
@@ -145,7 +145,7 @@ void rules_update_dry_run(struct request *req, const struct msg_rules_query *que
     update->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                       .consistency = NODE_LINEARIZABLE,
                                       .items_left = 1, /* never decreases, so every slot is visited */
-                                      .build_query = ask_count,
+                                      .build_query = build_count_query,
                                       .visit = add_count,
                                       .finish = next,
                                       .is_unbounded = true};

@@ -37,12 +37,12 @@ struct count_state {
     struct slot_scan scan; /* must be the first member */
     struct selection_walk walk;
     uint64_t bytes, held_messages, held_empty_channels;
-    bool is_blocked, dry_run;
+    bool is_user_blocked, dry_run;
     struct channel examples[EXAMPLES_MAX]; /* the first channels that match; ids in the arena */
 };
 
 /* Callback of the slot scan. Sets *ret to the query that counts the selected messages in `slot`. */
-static void ask_counts(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+static void build_count_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct count_state *state = (const struct count_state *)scan;
     (void)limit; /* the answer is a count */
@@ -67,9 +67,9 @@ static void count_channel(struct request *req, struct count_state *state, const 
             return;
     }
 
-    /* selection_walk_enter increments walk.channels, unless the previous answer ended with this same channel. */
+    /* selection_walk_count_channel increments walk.channels, unless the previous answer ended with this same channel. */
     struct channel channel = found->channel;
-    bool is_new = selection_walk_enter(&state->walk, channel);
+    bool is_new = selection_walk_count_channel(&state->walk, channel);
     if (is_new && state->walk.channels <= EXAMPLES_MAX)
         state->examples[state->walk.channels - 1] = (struct channel){channel.type, arena_copy(&req->arena, channel.id)};
     state->walk.messages += found->count;
@@ -78,7 +78,7 @@ static void count_channel(struct request *req, struct count_state *state, const 
 
 /* Each slot reports the messages that match the selector, by channel, in one or more answers. This callback of the slot
  * scan adds one answer to the counts. */
-static enum err take_counts(struct request *req, struct slot_scan *scan, struct why *why)
+static enum err add_counts(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct count_state *state = (struct count_state *)scan; /* scan is its first member */
     struct msg_answer answer;
@@ -90,11 +90,11 @@ static enum err take_counts(struct request *req, struct slot_scan *scan, struct 
         for (uint32_t i = 0; i < found->channels_count; i++)
             count_channel(req, state, &found->channels[i]);
         state->held_empty_channels += found->held_empty_channels;
-        state->is_blocked |= found->is_blocked;
+        state->is_user_blocked |= found->is_blocked;
 
         /* If the slot has more, the scan asks it again. Move the query past the channels of this answer. */
         scan->has_more_items = found->more;
-        selection_walk_pass(&state->walk, found);
+        selection_walk_advance(&state->walk, found);
     }
     arena_done(&arena);
     return err;
@@ -135,7 +135,7 @@ static void reply_counts(struct request *req)
         jwrite_member_u64(out, "held_empty_channel_count", state->held_empty_channels);
     write_examples(state, out);
     if (shows_block)
-        jwrite_member_bool(out, "blocked", state->is_blocked);
+        jwrite_member_bool(out, "blocked", state->is_user_blocked);
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -147,8 +147,8 @@ static void prepare_count(struct request *req, struct count_state *state, const 
     state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
                                      .items_left = 1, /* never decreases, so every slot is visited */
-                                     .build_query = ask_counts,
-                                     .visit = take_counts,
+                                     .build_query = build_count_query,
+                                     .visit = add_counts,
                                      .finish = reply_counts,
                                      .is_unbounded = true};
     state->walk.query = (struct msg_selection_query){.selection = *selection, .wants = MSG_SELECTED_COUNTS};
@@ -184,7 +184,7 @@ enum { COUNT_MAX_MS = 1000 };
 struct deletion {
     struct count_state count; /* must be the first member */
     uint64_t count_until_ms;  /* monotonic time */
-    bool is_counted;          /* count.walk.messages is complete */
+    bool is_count_valid;      /* count.walk.messages is complete */
     struct command command;
     const char *salt; /* in the arena; the names in the selector are hashed with it */
     bool has_client_salt, dry_run;
@@ -195,7 +195,7 @@ struct deletion {
  *
  * `before` is the selector's time limit as text, or empty. It must not be relative. "-30d" would mean a later time in
  * the retry, which would then get another id and begin a second job. */
-static enum err take_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
+static enum err accept_client_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
 {
     struct deletion *deletion = req->state;
     bool is_relative = before.len > 0 && before.data[0] == '-'; /* like "-30d" */
@@ -237,7 +237,7 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
     const struct jvalue *salt = jvalue_find(body, "salt");
     if (salt == NULL)
         return OK;
-    return take_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
+    return accept_client_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
 }
 
 /* Replies with the job's id and salt, when all slots have begun the job. No node stores the salt, so the client must
@@ -254,7 +254,7 @@ static void reply_job_begun(struct request *req, bool is_repeated)
     delete_reply_write_purged(&req->out, /* is_new */ !is_repeated);
 
     /* Only the reply to an erasure has the count. It is null if counting took too long or a slot failed. */
-    if (deletion->is_counted)
+    if (deletion->is_count_valid)
         jwrite_member_u64(&req->out, "matching_message_count", deletion->count.walk.messages);
     else if (deletion->command.delete_job.erases)
         jwrite_member_null(&req->out, "matching_message_count");
@@ -265,7 +265,7 @@ static void reply_job_begun(struct request *req, bool is_repeated)
 /* Sets the job's id, in req->job and in the command, to a hash of the salt and the command. So a repeated request
  * continues the same job, and a different request cannot. Also completes the selector with the hash of its names and
  * the token's channel prefix. */
-static void set_job_id(struct request *req, const char *salt, struct command *command)
+static void complete_job_command(struct request *req, const char *salt, struct command *command)
 {
     struct command_delete_job *job = &command->delete_job;
 
@@ -296,7 +296,7 @@ static void begin_in_slots(struct request *req)
 
 /* Runs when the consumers (registered readers of the change feed) were read. Records in the job those whose filters
  * exclude all its channels, and who therefore need not confirm its deletes. Then begins the job. */
-static void note_excluded_consumers(struct request *req)
+static void exclude_consumers_and_begin(struct request *req)
 {
     struct deletion *deletion = req->state;
     confirmations_set_foreign(req, &deletion->command.delete_job.selection);
@@ -312,29 +312,29 @@ static void begin_job(struct request *req)
         certificate_make_salt(salt);
         deletion->salt = salt;
     }
-    set_job_id(req, deletion->salt, &deletion->command);
+    complete_job_command(req, deletion->salt, &deletion->command);
 
     /* Consumers are registered clients that keep copies of messages. A job's status shows whether the consumers of its
      * channels have confirmed the deletes. Normally the job's selector tells which consumers those are.
      *
      * But some jobs remove the channel id or prefix from their selector when they end, because it can be personal data.
-     * Such a job reads the consumers now. note_excluded_consumers records which ones need not confirm, and then begins
+     * Such a job reads the consumers now. exclude_consumers_and_begin records which ones need not confirm, and then begins
      * the job. */
     if (selection_loses_channel_names(&deletion->command.delete_job.selection))
-        confirmations_ask(req, note_excluded_consumers);
+        confirmations_read_consumers(req, exclude_consumers_and_begin);
     else
         begin_in_slots(req);
 }
 
 /* Callback of the slot scan that counts the messages before an erasure. Adds the next answer to the counts. The count
  * only informs the client, and must not delay or fail the erasure. So if the time is up or a slot has failed, this
- * clears is_counted and ends the scan without an error. */
-static enum err take_counts_or_give_up(struct request *req, struct slot_scan *scan, struct why *why)
+ * clears is_count_valid and ends the scan without an error. */
+static enum err add_counts_or_give_up(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct deletion *deletion = (struct deletion *)scan;
     bool can_count = clock_mono_ms() < deletion->count_until_ms && slot_scan_call(scan)->err == OK;
-    deletion->is_counted = can_count && take_counts(req, scan, why) == OK;
-    if (!deletion->is_counted) {
+    deletion->is_count_valid = can_count && add_counts(req, scan, why) == OK;
+    if (!deletion->is_count_valid) {
         /* A scan stops early when its page of results is full. Pretend that it is: no room, but more items. */
         scan->items_left = 0;
         scan->has_more_items = true;
@@ -347,7 +347,7 @@ static enum err take_counts_or_give_up(struct request *req, struct slot_scan *sc
 static void count_and_begin(struct request *req, struct deletion *deletion)
 {
     prepare_count(req, &deletion->count, &deletion->command.delete_job.selection);
-    deletion->count.scan.visit = take_counts_or_give_up;
+    deletion->count.scan.visit = add_counts_or_give_up;
     deletion->count.scan.finish = begin_job;
     deletion->count.scan.visits_failed_slots = true; /* a slot that fails must not end the request */
     deletion->count_until_ms = clock_mono_ms() + COUNT_MAX_MS;
@@ -363,7 +363,7 @@ void selector_delete_run(struct request *req)
     struct command_delete_job *job = &deletion->command.delete_job;
     deletion->command.kind = COMMAND_DELETE_JOB;
     job->step = DELETE_JOB_BEGIN;
-    /* job->job is the job's id, which set_job_id computes later. Until then, command_check needs a placeholder. */
+    /* job->job is the job's id, which complete_job_command computes later. Until then, command_check needs a placeholder. */
     job->job = bytes_of_string(DELETE_JOBS_PREFIX);
 
     enum err err = read_body(req, job, &deletion->dry_run, &why);

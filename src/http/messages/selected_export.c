@@ -32,10 +32,10 @@ struct selected_export {
     /* `slot` is being exported. In the slots below confirmed_end, a linearizable read has confirmed that this node is
      * up to date. */
     uint32_t slot, confirmed_end, slots_count;
-    bool is_confirming, is_done;
-    uint64_t scope;
+    bool is_confirming, has_written_totals;
+    uint64_t cursor_scope;
     struct stream_query slot_reader;
-    struct node_call *calls;
+    struct node_call *confirm_calls;
 };
 
 /* Starts confirming the next slots, from export->slot on, with one linearizable read each. The handler `next` runs when
@@ -48,11 +48,11 @@ static void start_confirming(struct request *req, struct selected_export *export
 
     req->timeout_start_ms = clock_mono_ms(); /* restarts the request's timeout */
     for (uint32_t i = 0; i < count; i++)
-        request_prepare_read(req, &export->calls[i], export->slot + i, NODE_LINEARIZABLE);
+        request_prepare_read(req, &export->confirm_calls[i], export->slot + i, NODE_LINEARIZABLE);
 
     export->confirmed_end = export->slot + count; /* if one of the reads fails, the export ends */
     export->is_confirming = true;
-    request_wait_calls(req, export->calls, count, next);
+    request_wait_calls(req, export->confirm_calls, count, next);
 }
 
 /* Ends the wait of start_confirming. Returns a read that has failed, or NULL. ERR_UNREADY is not a failure: the slot
@@ -61,8 +61,8 @@ static const struct node_call *finish_confirming(struct selected_export *export)
 {
     export->is_confirming = false;
     for (uint32_t i = 0; i < export->confirmed_end - export->slot; i++)
-        if (export->calls[i].err != OK && export->calls[i].err != ERR_UNREADY)
-            return &export->calls[i];
+        if (export->confirm_calls[i].err != OK && export->confirm_calls[i].err != ERR_UNREADY)
+            return &export->confirm_calls[i];
     return NULL;
 }
 
@@ -70,7 +70,7 @@ static const struct node_call *finish_confirming(struct selected_export *export)
 static void write_message(struct selected_export *export, struct channel channel, const struct msg_message *message,
                           struct buf *out)
 {
-    struct cursor cursor = {.scope = export->scope, .name = channel.id};
+    struct cursor cursor = {.scope = export->cursor_scope, .name = channel.id};
     export->walk.messages++;
     cursor.numbers[CURSOR_CHANNEL_TYPE] = channel.type;
     cursor.numbers[CURSOR_MESSAGE_SEQ] = message->seq;
@@ -115,13 +115,13 @@ static enum err export_next_messages(struct request *req, struct selected_export
     const struct msg_selected *found = &slot_reader->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
-        selection_walk_enter(&export->walk, channel->channel); /* counts the channel for the totals */
+        selection_walk_count_channel(&export->walk, channel->channel); /* counts the channel for the totals */
         for (uint64_t k = 0; k < channel->count; k++)
             write_message(export, channel->channel, &channel->messages[k], &req->out);
     }
 
     /* The next query continues after these messages, or at the start of the next slot. */
-    selection_walk_pass(&export->walk, found);
+    selection_walk_advance(&export->walk, found);
     if (!found->more) {
         export->slot++;
         /* needs_read_call was set if this node could not read the finished slot from its own store. It may be able to read the
@@ -146,7 +146,7 @@ static enum stream_next write_next_part(struct request *req)
     struct selected_export *export = req->stream_state;
     struct why why = {.err = OK};
     bool waits;
-    if (export->is_done)
+    if (export->has_written_totals)
         return STREAM_ENDS;
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
@@ -160,7 +160,7 @@ static enum stream_next write_next_part(struct request *req)
     }
 
     if (export->slot == export->slots_count) {
-        export->is_done = true;
+        export->has_written_totals = true;
         write_totals(export, &req->out);
         return STREAM_WROTE;
     }
@@ -196,16 +196,16 @@ static void begin_stream(struct request *req)
 }
 
 /* Lets a client resume an interrupted export. If the request has a `cursor`, restores the channel, the seq and the
- * totals from it. Always sets export->scope, which makes cursors valid only for exports with this selector. */
+ * totals from it. Always sets export->cursor_scope, which makes cursors valid only for exports with this selector. */
 static enum err read_cursor(struct request *req, struct selected_export *export, struct why *why)
 {
     struct bytes text;
     struct cursor cursor;
-    export->scope = cursor_scope_of_selection("export", &export->walk.query.selection);
+    export->cursor_scope = cursor_scope_of_selection("export", &export->walk.query.selection);
     if (!query_find(&req->query, "cursor", &text))
         return OK;
 
-    enum err err = cursor_parse(text, export->scope, &req->arena, &cursor, why);
+    enum err err = cursor_parse(text, export->cursor_scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
     struct channel channel = {(uint8_t)cursor.numbers[CURSOR_CHANNEL_TYPE], cursor.name};
@@ -225,7 +225,7 @@ static void start_export(struct request *req, const struct selection *selection)
     struct why why = {.err = OK};
     struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->slots_count = node_slot_count(http_node(req->http));
-    export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
+    export->confirm_calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->confirm_calls));
     export->slot_reader.may_forward = true;     /* another node reads a slot that this one cannot read */
     export->slot_reader.is_linearizable = true; /* that node must confirm the slot too */
 

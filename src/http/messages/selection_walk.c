@@ -16,7 +16,7 @@ static struct channel copy_channel(struct channel channel, uint8_t id[CHANNEL_ID
     return (struct channel){channel.type, bytes_of(id, channel.id.len)};
 }
 
-bool selection_walk_enter(struct selection_walk *walk, struct channel channel)
+bool selection_walk_count_channel(struct selection_walk *walk, struct channel channel)
 {
     if (channel_is_equal(walk->last, channel))
         return false;
@@ -25,7 +25,7 @@ bool selection_walk_enter(struct selection_walk *walk, struct channel channel)
     return true;
 }
 
-void selection_walk_pass(struct selection_walk *walk, const struct msg_selected *found)
+void selection_walk_advance(struct selection_walk *walk, const struct msg_selected *found)
 {
     walk->query.next = found->more ? copy_channel(found->next, walk->next_id) : (struct channel){0};
     walk->query.next_seq = found->more ? found->next_seq : 0;

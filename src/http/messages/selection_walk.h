@@ -17,9 +17,9 @@ struct selection_walk {
 
 /* Counts a channel, unless it is the same as the previous one: a channel can span two answers. Returns whether it
  * was counted. */
-bool selection_walk_enter(struct selection_walk *walk, struct channel channel);
+bool selection_walk_count_channel(struct selection_walk *walk, struct channel channel);
 /* Moves the query past this answer. If the answer has no `more`, resets it for the beginning of the next slot. */
-void selection_walk_pass(struct selection_walk *walk, const struct msg_selected *found);
+void selection_walk_advance(struct selection_walk *walk, const struct msg_selected *found);
 /* Moves the query past the message `seq` of this channel, to resume from a cursor. */
 void selection_walk_seek(struct selection_walk *walk, struct channel channel, uint64_t seq);
 

@@ -18,12 +18,12 @@ static enum err read_time_limit(const struct request *req, struct bytes text, st
 }
 
 /* Validates a complete selector, and checks the caller's access to its channels. */
-static enum err check_selector(struct request *req, struct selection *ret, struct why *why)
+static enum err check_selector(struct request *req, struct selection *selection, struct why *why)
 {
-    enum err err = selection_check(ret, why);
-    if (err == OK && ret->channel_id.len > 0)
-        err = channel_check((struct channel){.id = ret->channel_id}, why);
-    return err == OK ? access_check_selection(req, ret, why) : err;
+    enum err err = selection_check(selection, why);
+    if (err == OK && selection->channel_id.len > 0)
+        err = channel_check((struct channel){.id = selection->channel_id}, why);
+    return err == OK ? access_check_selection(req, selection, why) : err;
 }
 
 /* Reads the senders from `one`, the member from_uid, or from `list`, the member from_uids. An absent member is NULL,

@@ -52,7 +52,7 @@ static void reply_refusal(struct request *req, const struct send *send, const st
 
 /* Runs when the command has ended. Replies 201 for a new message, and 200 for the retry of one that is already
  * stored. */
-static void send_done(struct request *req)
+static void reply_after_append(struct request *req)
 {
     const struct send *send = req->state;
     struct msg_result *result = req->call.result;
@@ -152,11 +152,11 @@ static enum err start_append(struct request *req, struct send *send, struct why 
 
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
-    request_wait_calls(req, &req->call, 1, send_done);
+    request_wait_calls(req, &req->call, 1, reply_after_append);
     return OK;
 }
 
-/* Handles a send: parses the message and its headers, and submits the command. send_done replies. */
+/* Handles a send: parses the message and its headers, and submits the command. reply_after_append replies. */
 void send_run(struct request *req)
 {
     struct why why = {.err = OK};

@@ -41,7 +41,7 @@ struct synced_channel {
     struct channel channel;
     /* the channel's item in its group's query; NULL: it failed before it got a group */
     const struct msg_reader *reader;
-    const struct why *why;           /* NULL: no error */
+    const struct why *error;         /* NULL: none */
     const struct msg_change *change; /* found by the current pass; NULL: none */
 };
 
@@ -50,15 +50,14 @@ struct synced_slot {
     struct msg_query query;
     struct synced_channel **entries; /* in the order of the query's readers */
     uint64_t applied_index;          /* as of the last pass */
-    bool needs_call;                 /* the slot has changed, and this node's store cannot answer */
+    bool needs_read_call;            /* the slot has changed, and this node's store cannot answer */
     bool has_failed;                 /* the slot is not read again */
     const struct node_call *call;    /* the READ of the current pass; NULL: none */
 };
 
 struct sync {
-    /* newest: return only this many of each channel's newest messages; 0: no such limit. wait_end_ms: monotonic time at
-     * which the long poll ends; 0: no wait */
-    uint64_t newest, wait_end_ms;
+    uint64_t newest_limit;          /* return only this many of each channel's newest messages; 0: no such limit */
+    uint64_t wait_end_ms;           /* monotonic time at which the long poll ends; 0: no wait */
     struct bytes packed;            /* the encoded channels and positions; empty: not packed yet */
     struct synced_channel *entries; /* NULL: entries, groups and calls were freed for a wait */
     uint32_t entries_count;
@@ -68,23 +67,22 @@ struct sync {
     struct request_interest *interests; /* one for each entry; NULL: the request has not waited yet */
     /* Size of other nodes' answers, which stay in memory until the reply. At MSG_PAGE_MAX_BYTES the wait ends */
     uint64_t remote_bytes;
-    /* bytes: the size of the reply so far. more: changes were left out of the reply */
-    uint64_t bytes;
-    bool more;
+    uint64_t reply_bytes;     /* size of the changes found so far */
+    bool has_omitted_changes; /* not everything fits into the reply, so the client should ask again */
 };
 
 /* ---- the request ----------------------------------------------------------------------------- */
 /* Stores a copy of why as the error of a channel, unless it already has one. */
 static void fail_entry(struct request *req, struct synced_channel *entry, const struct why *why)
 {
-    if (entry->why == NULL)
-        entry->why = (const void *)arena_copy(&req->arena, bytes_of(why, sizeof(*why))).data;
+    if (entry->error == NULL)
+        entry->error = (const void *)arena_copy(&req->arena, bytes_of(why, sizeof(*why))).data;
 }
 
 static bool has_any_error(const struct sync *sync)
 {
     for (uint32_t i = 0; i < sync->entries_count; i++)
-        if (sync->entries[i].why != NULL)
+        if (sync->entries[i].error != NULL)
             return true;
     return false;
 }
@@ -144,11 +142,11 @@ static void add_group(struct request *req, struct sync *sync, uint32_t slot, uin
     struct synced_slot *group = &sync->groups[sync->groups_count++];
     group->entries = arena_alloc(request_scratch(req), count * sizeof(*group->entries));
     group->query.kind = MSG_QUERY_CHANGES;
-    group->query.changes =
-        (struct msg_changes_query){.slot = slot,
-                                   .readers = arena_alloc(request_scratch(req), count * sizeof(struct msg_reader)),
-                                   .limit = sync->newest != 0 ? (uint32_t)sync->newest : MSG_PAGE_MAX_MESSAGES,
-                                   .newest = sync->newest != 0};
+    group->query.changes = (struct msg_changes_query){
+        .slot = slot,
+        .readers = arena_alloc(request_scratch(req), count * sizeof(struct msg_reader)),
+        .limit = sync->newest_limit != 0 ? (uint32_t)sync->newest_limit : MSG_PAGE_MAX_MESSAGES,
+        .newest = sync->newest_limit != 0};
 }
 
 /* Puts each entry without an error into the group of its slot. readers has the reader of each entry, in the same
@@ -156,12 +154,12 @@ static void add_group(struct request *req, struct sync *sync, uint32_t slot, uin
 static void make_groups(struct request *req, struct sync *sync, const struct msg_reader *readers)
 {
     uint32_t slot_count = node_slot_count(http_node(req->http)), groups_needed = 0;
-    uint16_t counts[SLOTS_MAX] = {0}, group_of_slot[SLOTS_MAX];
+    uint16_t counts[SLOTS_MAX] = {0}, group_index_of_slot[SLOTS_MAX];
     bool has_group[SLOTS_MAX] = {false};
 
     /* Count the channels of each slot first, so that the arrays get their exact sizes. */
     for (uint32_t i = 0; i < sync->entries_count; i++) {
-        if (sync->entries[i].why != NULL)
+        if (sync->entries[i].error != NULL)
             continue;
         uint32_t slot = channel_slot(sync->entries[i].channel, slot_count);
         if (counts[slot] == 0)
@@ -175,14 +173,14 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
     for (uint32_t i = 0; i < sync->entries_count; i++) {
         struct synced_channel *entry = &sync->entries[i];
         uint32_t slot = channel_slot(entry->channel, slot_count);
-        if (entry->why != NULL)
+        if (entry->error != NULL)
             continue;
         if (!has_group[slot]) {
-            group_of_slot[slot] = (uint16_t)sync->groups_count;
+            group_index_of_slot[slot] = (uint16_t)sync->groups_count;
             add_group(req, sync, slot, counts[slot]);
             has_group[slot] = true;
         }
-        struct synced_slot *group = &sync->groups[group_of_slot[slot]];
+        struct synced_slot *group = &sync->groups[group_index_of_slot[slot]];
         uint32_t at = group->query.changes.readers_count++;
 
         /* The query's array is const, but add_group has allocated it to be filled here. */
@@ -192,13 +190,13 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
     }
 }
 
-/* Parses the body into entries and groups. They borrow nothing from the body or from the arena `parsed`. */
-static enum err read_body(struct request *req, struct sync *sync, struct arena *parsed, struct why *why)
+/* Parses the body into entries and groups. They borrow nothing from the body or from parse_arena. */
+static enum err read_body(struct request *req, struct sync *sync, struct arena *parse_arena, struct why *why)
 {
     const struct jvalue *body;
 
     /* The three levels below the root are the array "channels", its items, and their members. */
-    enum err err = jvalue_parse(req->body, /* node_depth */ 3, parsed, &body, why);
+    enum err err = jvalue_parse(req->body, /* node_depth */ 3, parse_arena, &body, why);
     if (err != OK)
         return err;
 
@@ -214,7 +212,7 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
     if (list->count > MSG_READERS_MAX)
         return why_set(why, ERR_TOO_LARGE, "'channels' must have at most %d items", MSG_READERS_MAX);
 
-    struct msg_reader *readers = arena_zero(parsed, list->count * sizeof(*readers));
+    struct msg_reader *readers = arena_zero(parse_arena, list->count * sizeof(*readers));
     sync->entries = arena_zero(request_scratch(req), list->count * sizeof(*sync->entries));
     for (const struct jvalue *item = list->first; item != NULL; item = item->next) {
         uint32_t at = sync->entries_count++;
@@ -222,7 +220,7 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
             return why_wrap(why, "channels[%u]", at);
     }
 
-    err = json_fields_number(body, "newest", 1, MSG_PAGE_MAX_MESSAGES, &sync->newest, /* ret_has */ NULL, why);
+    err = json_fields_number(body, "newest", 1, MSG_PAGE_MAX_MESSAGES, &sync->newest_limit, /* ret_has */ NULL, why);
     if (err == OK)
         make_groups(req, sync, readers);
     return err;
@@ -312,7 +310,7 @@ static void write_change(struct buf *out, struct channel channel, const struct m
 
 static bool belongs_in_reply(const struct synced_channel *entry)
 {
-    return entry->why != NULL || entry->change != NULL;
+    return entry->error != NULL || entry->change != NULL;
 }
 
 /* Replies with the channels that have changes or an error. The others are left out. */
@@ -321,7 +319,7 @@ static void send_reply(struct request *req, const struct sync *sync)
     struct buf *out = &req->out;
     const char *item_start = "{";
     buf_put_u8(out, '{');
-    jwrite_member_bool(out, "more", sync->more);
+    jwrite_member_bool(out, "more", sync->has_omitted_changes);
     buf_append_string(out, ",\"channels\":[");
 
     for (uint32_t i = 0; i < sync->entries_count; i++) {
@@ -332,8 +330,8 @@ static void send_reply(struct request *req, const struct sync *sync)
         item_start = ",{";
         jwrite_member_u64(out, "channel_type", entry->channel.type);
         jwrite_member_string(out, "channel_id", entry->channel.id);
-        if (entry->why != NULL)
-            reply_problem_members(out, entry->why->err, entry->why);
+        if (entry->error != NULL)
+            reply_problem_members(out, entry->error->err, entry->error);
         else
             write_change(out, entry->channel, entry->change);
         buf_put_u8(out, '}');
@@ -353,22 +351,22 @@ static void fail_group(struct request *req, struct synced_slot *group, enum err 
 
     /* The first entry gets a copy of the error, which the others share. fail_entry would keep an earlier error, so
      * clear that first. */
-    group->entries[0]->why = NULL;
+    group->entries[0]->error = NULL;
     fail_entry(req, group->entries[0], &why);
     for (uint32_t i = 1; i < group->query.changes.readers_count; i++)
-        group->entries[i]->why = group->entries[0]->why;
+        group->entries[i]->error = group->entries[0]->error;
 }
 
 /* Stores the changes and errors of a group's answer in its entries. */
-static void take_changes(struct request *req, struct sync *sync, struct synced_slot *group,
-                         const struct msg_changes *changes)
+static void store_changes(struct request *req, struct sync *sync, struct synced_slot *group,
+                          const struct msg_changes *changes)
 {
     struct why why;
     group->applied_index = changes->applied_index;
-    sync->bytes += changes->bytes;
+    sync->reply_bytes += changes->bytes;
 
     /* An answer that has reached its size limit leaves out the later channels. */
-    sync->more |= changes->count < group->query.changes.readers_count;
+    sync->has_omitted_changes |= changes->count < group->query.changes.readers_count;
 
     /* Item i is the answer for entry i. The slot may have refused the client's position, for example because it is from
      * before a restore. */
@@ -378,7 +376,7 @@ static void take_changes(struct request *req, struct sync *sync, struct synced_s
             fail_entry(req, group->entries[i], &why);
         else if (change->is_changed)
             group->entries[i]->change = change;
-        sync->more |= change->more;
+        sync->has_omitted_changes |= change->more;
     }
 }
 
@@ -397,7 +395,7 @@ static bool may_have_changed(struct node *node, const struct synced_slot *group)
  *
  * If the group had a READ, as every group has before the first pass, group->call is that call, and the changes come
  * from its answer. Otherwise group->call is NULL, and this node's store is read directly. If the store cannot answer,
- * this function sets group->needs_call. The caller then starts a READ, and makes another pass. */
+ * this function sets group->needs_read_call. The caller then starts a READ, and makes another pass. */
 static void read_group(struct request *req, struct sync *sync, struct synced_slot *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);
@@ -405,7 +403,7 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
     struct msg_answer answer;
     struct why why = {.err = OK};
     group->call = NULL;
-    group->needs_call = false;
+    group->needs_read_call = false;
 
     if (call != NULL && call->err != OK) {
         fail_group(req, group, call->err, call->why);
@@ -418,18 +416,18 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
         return;
 
     /* The reply is full. The client gets this group's changes with its next request. */
-    if (sync->bytes >= MSG_PAGE_MAX_BYTES) {
-        sync->more = true;
+    if (sync->reply_bytes >= MSG_PAGE_MAX_BYTES) {
+        sync->has_omitted_changes = true;
         return;
     }
 
     /* A replica that is not current may have missed a delete, so it must not return messages. */
     if (call == NULL && !node_is_current(node, group->query.changes.slot)) {
-        group->needs_call = true;
+        group->needs_read_call = true;
         return;
     }
 
-    group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
+    group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->reply_bytes;
 
     /* call->answer is set if another node has answered. Such answers are freed only with the request, so add up their
      * sizes: is_wait_over ends a wait that has collected too much. */
@@ -438,9 +436,9 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
     enum err err = call != NULL ? node_answer(node, call, /* query */ 0, arena, &answer, &why)
                                 : node_ask(node, &group->query, arena, &answer, &why);
     if (err == OK)
-        take_changes(req, sync, group, &answer.changes);
+        store_changes(req, sync, group, &answer.changes);
     else if (err == ERR_UNREADY && call == NULL) /* this node has no usable replica, so another must answer */
-        group->needs_call = true;
+        group->needs_read_call = true;
     else
         fail_group(req, group, err, why);
 }
@@ -466,21 +464,21 @@ static void run_pass(struct request *req);
 
 /* Starts the READs for the next pass, which runs when they have ended. Returns false if no group needs one.
  *
- * For the request's first pass (is_first), every group gets a linearizable READ, to see every write that was
- * acknowledged before the request. Later, only the groups with needs_call get one, and a cheaper read at the leader
+ * For the request's first pass (is_first_pass), every group gets a linearizable READ, to see every write that was
+ * acknowledged before the request. Later, only the groups with needs_read_call get one, and a cheaper read at the leader
  * (NODE_LEADER) will do. */
-static bool start_reads(struct request *req, struct sync *sync, bool is_first)
+static bool start_reads(struct request *req, struct sync *sync, bool is_first_pass)
 {
     uint32_t count = 0;
-    if (!is_first) /* restart the request timeout, which the wait may have used up */
+    if (!is_first_pass) /* restart the request timeout, which the wait may have used up */
         req->timeout_start_ms = clock_mono_ms();
 
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct synced_slot *group = &sync->groups[i];
-        if (!is_first && !group->needs_call)
+        if (!is_first_pass && !group->needs_read_call)
             continue;
         struct node_call *call = &sync->calls[count++];
-        request_prepare_read(req, call, group->query.changes.slot, is_first ? NODE_LINEARIZABLE : NODE_LEADER);
+        request_prepare_read(req, call, group->query.changes.slot, is_first_pass ? NODE_LINEARIZABLE : NODE_LEADER);
 
         /* The query may go to another node, which cannot know how much room the other groups leave in the reply. So
          * each query gets an even share. */
@@ -564,7 +562,7 @@ static void run_pass(struct request *req)
 
     if (has_any_change(sync) || is_wait_over(req, sync))
         send_reply(req, sync);
-    else if (!start_reads(req, sync, /* is_first */ false))
+    else if (!start_reads(req, sync, /* is_first_pass */ false))
         wait_for_changes(req, sync);
 
     arena_done(&arena);
@@ -577,12 +575,12 @@ void sync_run(struct request *req)
     struct sync *sync = req->state = arena_zero(&req->arena, sizeof(*sync));
 
     /* The request may wait for a long time. To save memory, free the body and its JSON tree right after parsing. */
-    struct arena parsed;
-    arena_init(&parsed);
+    struct arena parse_arena;
+    arena_init(&parse_arena);
     enum err err = parse_wait_parameter(req, sync, &why);
     if (err == OK)
-        err = read_body(req, sync, &parsed, &why);
-    arena_done(&parsed);
+        err = read_body(req, sync, &parse_arena, &why);
+    arena_done(&parse_arena);
     request_free_body(req);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -592,6 +590,6 @@ void sync_run(struct request *req)
     req->is_long = true; /* a pass may wait for the disk, so keep it off the event loop */
 
     /* If the request has no valid channel, no READ is started, and nothing else would call run_pass. */
-    if (!start_reads(req, sync, /* is_first */ true))
+    if (!start_reads(req, sync, /* is_first_pass */ true))
         run_pass(req);
 }

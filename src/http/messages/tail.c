@@ -33,7 +33,7 @@ enum { CHANGES_QUERY, HEAD_QUERY, QUERIES_WITH_HEAD, QUERIES_WITHOUT_HEAD = 1 };
 
 struct tail_stream {
     struct read_options options; /* of the first read */
-    bool has_after;
+    bool has_after_seq;
     uint64_t after_seq;
     struct msg_reader reader;
     /* When the next `head` event is due; 0: at once, because the stream has written nothing yet. */
@@ -85,8 +85,8 @@ static void write_record_event(struct request *req, const struct msg_delete_reco
 static void write_change_events(struct request *req, struct tail_stream *tail, const struct msg_change *change)
 {
     /* The order is: edits, deleted ranges, delete records, new messages. A position cannot point into the middle of the
-     * first two kinds. Their events get the id repeat_all, from which a client receives them all again. */
-    struct msg_position repeat_all = msg_change_during(change, tail->reader.position);
+     * first two kinds. Their events get the id before_edits, from which a client receives them all again. */
+    struct msg_position before_edits = msg_change_during(change, tail->reader.position);
     /* change->start is the position of a client that has the edits and the ranges, but no record and no new message. */
     struct msg_position before_records = change->start;
     /* msg_change_after gives the position after all deletes, and after the messages up to a seq: here, the old ones. */
@@ -96,7 +96,7 @@ static void write_change_events(struct request *req, struct tail_stream *tail, c
     /* Edits. If no deletes follow, the last edit leaves only the new messages to be sent. */
     for (uint32_t i = 0; i < change->edited_count; i++) {
         bool is_last = i + 1 == change->edited_count;
-        struct msg_position after = is_last && !has_deletes ? before_messages : repeat_all;
+        struct msg_position after = is_last && !has_deletes ? before_messages : before_edits;
         payload_write_message(begin_event(req, "edit", after), &change->edited[i]);
         event_end(req);
     }
@@ -104,7 +104,7 @@ static void write_change_events(struct request *req, struct tail_stream *tail, c
     /* Deletes: first the deleted ranges that no record of this answer covers, and then the records. */
     for (uint32_t i = 0; i < change->deleted_count; i++) {
         bool is_last = i + 1 == change->deleted_count;
-        write_range_event(req, change->deleted[i], is_last ? before_records : repeat_all);
+        write_range_event(req, change->deleted[i], is_last ? before_records : before_edits);
     }
     for (uint32_t i = 0; i < change->records_count; i++)
         write_record_event(req, &change->records[i], before_records);
@@ -201,15 +201,16 @@ static enum stream_next write_next_part(struct request *req)
 /* ---- starting -------------------------------------------------------------------------------- */
 /* If the client gave a position, returns any error that the first read has found in it. Otherwise sets the position
  * to after_seq or to the end of the channel. */
-static enum err set_start_position(struct request *req, struct tail_stream *tail, const struct msg_answer *answer,
-                                   struct why *why)
+static enum err check_or_set_start_position(struct request *req, struct tail_stream *tail,
+                                            const struct msg_answer *answer, struct why *why)
 {
     if (tail->reader.position.history != 0)
         return position_check(&answer->changes.items[0], why);
 
-    tail->reader.position = (struct msg_position){.history = node_history(http_node(req->http)),
-                                                  .index = answer->applied_index,
-                                                  .seq = tail->has_after ? tail->after_seq : answer->channel.last_seq};
+    tail->reader.position =
+        (struct msg_position){.history = node_history(http_node(req->http)),
+                              .index = answer->applied_index,
+                              .seq = tail->has_after_seq ? tail->after_seq : answer->channel.last_seq};
     if (tail->reader.position.history == 0)
         return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
     return OK;
@@ -226,7 +227,7 @@ static void begin_stream(struct request *req)
 
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err == OK)
-        err = set_start_position(req, tail, &answer, &why);
+        err = check_or_set_start_position(req, tail, &answer, &why);
     if (err == OK)
         err = request_admit_reader(req, &why);
     if (err != OK) {
@@ -251,7 +252,7 @@ static enum err read_position(struct request *req, struct tail_stream *tail, str
     struct msg_position *position = &tail->reader.position;
     struct bytes text;
     bool has_position = query_find(&req->query, "position", &text);
-    if (has_position && tail->has_after)
+    if (has_position && tail->has_after_seq)
         return why_set(why, ERR_BAD_PARAMETER, "'position' and 'after_seq' cannot be used together");
 
     if (last_id != NULL && last_id[0] != '\0')
@@ -276,7 +277,7 @@ void tail_run(struct request *req)
     struct tail_stream *tail = req->state = arena_zero(&req->arena, sizeof(*tail));
     /* The query for changes also counts the unread messages, those above read_seq. A tail needs no such count. */
     tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX};
-    tail->has_after = query_has(&req->query, "after_seq");
+    tail->has_after_seq = query_has(&req->query, "after_seq");
 
     enum err err = read_options_parse(req, &tail->options, &why);
     tail->source.may_forward = tail->options.consistency != NODE_LOCAL; /* another node may run the reads */

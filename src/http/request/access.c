@@ -46,12 +46,12 @@ enum err access_reload(struct access *access, struct why *why)
     uint32_t count = tokens_count(fresh);
 
     mutex_lock(&access->lock);
-    struct tokens *before = access->tokens;
+    struct tokens *old = access->tokens;
     access->tokens = fresh;
     atomic_fetch_add(&access->version, 1);
     mutex_unlock(&access->lock);
 
-    tokens_free(before);
+    tokens_free(old);
     log_info("http", "reloaded the tokens", "count=%u", count);
     return OK;
 }
@@ -75,7 +75,7 @@ static void copy_caller(struct request *req, const struct token *token)
 
 /* Looks up a token, and sets req->caller if it is known. Also notes the version of the token set, so that
  * access_is_outdated notices a reload. */
-static bool find_caller(struct request *req, struct bytes token)
+static bool authenticate_caller(struct request *req, struct bytes token)
 {
     struct access *access = req->http->access;
     uint8_t hash[TOKEN_HASH_BYTES];
@@ -98,7 +98,7 @@ unsigned access_token_roles(struct request *req)
     /* Look up the token, unless access_check has already done that. This sets req->caller. */
     bool is_known = req->caller.name != NULL;
     if (!is_known && header != NULL && !req->headers.has_two_authorizations)
-        is_known = find_caller(req, token_of_header(header));
+        is_known = authenticate_caller(req, token_of_header(header));
 
     unsigned roles = 0;
     for (uint32_t i = 0; is_known && i < req->caller.grants_count; i++)
@@ -160,7 +160,7 @@ static enum err check_caller(struct request *req, unsigned required, struct why 
     const char *header = req->headers.authorization;
     if (req->http->access->path == NULL || (required & ACCESS_OPEN) != 0)
         return OK;
-    if (header == NULL || req->headers.has_two_authorizations || !find_caller(req, token_of_header(header)))
+    if (header == NULL || req->headers.has_two_authorizations || !authenticate_caller(req, token_of_header(header)))
         return refuse_unauthorized(req, required, header, why);
 
     /* One grant that allows the route is enough. has_role only chooses the error message. */
@@ -357,7 +357,7 @@ void access_audit(const struct request *req, const char *remote)
 /* Returns whether the access log may get another line: it has at most HTTP_ACCESS_LINES_MAX per second. If so, sets
  * *ret_left_out to the number of lines skipped since the last one that was written. The limit is not exact: when a
  * new second begins, event loops that run at the same time may write a few more. */
-static bool may_write_line(struct access *access, uint64_t now_us, uint64_t *ret_left_out)
+static bool admit_log_line(struct access *access, uint64_t now_us, uint64_t *ret_left_out)
 {
     uint64_t second = now_us / 1000000, counted_second = atomic_load(&access->line_second);
 
@@ -378,7 +378,7 @@ void access_log(const struct request *req, const char *remote, uint64_t now_us)
     char path[LOG_QUOTE_SIZE];
     uint64_t left_out = 0;
     if (!HTTP_TUNED(req->http, log_access) || !log_is_on(LOG_LEVEL_INFO, "access") ||
-        !may_write_line(req->http->access, now_us, &left_out))
+        !admit_log_line(req->http->access, now_us, &left_out))
         return;
 
     const char *method = "-";

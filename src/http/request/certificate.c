@@ -17,9 +17,9 @@
 #include "sys/clock.h"
 
 enum {
-    ANSWER_MS = 1500,   /* a node that does not answer within this time does not sign */
-    PAUSE_MS = 20,      /* between two attempts */
-    RETRY_FOR_MS = 4000 /* gives replicas time to learn that the purge is complete */
+    ANSWER_TIMEOUT_MS = 1500, /* a node that does not answer within this time does not sign */
+    RETRY_PAUSE_MS = 20,      /* between two attempts */
+    RETRY_FOR_MS = 4000       /* gives replicas time to learn that the purge is complete */
 };
 
 /* The state of a request that collects signatures (req->state). */
@@ -103,7 +103,7 @@ static void ask_nodes(struct request *req);
 
 /* Runs when all nodes have answered or timed out. Replies with the certificate. If it cannot be made yet, asks all
  * nodes again, and gives up after RETRY_FOR_MS. */
-static void nodes_answered(struct request *req)
+static void reply_or_ask_again(struct request *req)
 {
     const struct issuing *issuing = req->state;
     struct why cause = {.err = OK}, why;
@@ -116,7 +116,7 @@ static void nodes_answered(struct request *req)
     if (err == OK) {
         reply_send(req, 200, MEDIA_JSON);
     } else if (now_ms < issuing->retry_until_ms && !http_is_stopping(req->http)) {
-        request_wait_until(req, now_ms + PAUSE_MS, ask_nodes);
+        request_wait_until(req, now_ms + RETRY_PAUSE_MS, ask_nodes);
     } else {
         buf_clear(&req->out);
         reply_problem(req, why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", cause.text), &why);
@@ -136,9 +136,9 @@ static void ask_nodes(struct request *req)
         request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
         call->job.node = issuing->cluster.peers[i].id;
         call->command = node_job_ask_encode(NODE_JOB_ASK_ATTEST, req->name);
-        call->deadline_ms = req->timeout_start_ms + ANSWER_MS;
+        call->deadline_ms = req->timeout_start_ms + ANSWER_TIMEOUT_MS;
     }
-    request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, nodes_answered);
+    request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, reply_or_ask_again);
 }
 
 void certificate_reply(struct request *req, const struct msg_delete_record *record,

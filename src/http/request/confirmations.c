@@ -19,7 +19,7 @@
 
 enum { DEFAULT_WAIT_MS = 30000 };
 
-void confirmations_ask(struct request *req, request_handler *next)
+void confirmations_read_consumers(struct request *req, request_handler *next)
 {
     static const struct msg_query query = {.kind = MSG_QUERY_CONSUMERS};
     request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
@@ -32,7 +32,7 @@ void confirmations_ask(struct request *req, request_handler *next)
 
     /* The list of consumers is large, so repeated reads must not pile up in the request's arena. is_long keeps the
      * event loop from loading the list into that arena. Instead, `next` runs on a worker thread, where
-     * confirmations_take loads the list and frees it again. */
+     * confirmations_compute loads the list and frees it again. */
     req->is_long = true;
     request_wait_calls(req, &req->call, 1, next);
 }
@@ -71,7 +71,7 @@ static void fill_confirmations(struct request *req, const struct consumers *cons
     }
 }
 
-/* Decodes the consumers that confirmations_ask has read into arena, which the caller initializes. Call free_consumers
+/* Decodes the consumers that confirmations_read_consumers has read into arena, which the caller initializes. Call free_consumers
  * afterwards, also after an error. */
 static enum err decode_consumers(struct request *req, struct arena *arena, struct consumers *ret, struct why *why)
 {
@@ -94,8 +94,8 @@ static void free_consumers(struct request *req, struct arena *arena)
         exchange_free_answer(exchange_of(req), &req->call);
 }
 
-enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
-                            struct why *why)
+enum err confirmations_compute(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
+                               struct why *why)
 {
     struct consumers consumers = {0};
     struct arena arena;
@@ -144,8 +144,8 @@ void confirmations_write(struct buf *out, const struct confirmations *confirmati
     buf_done(&object);
 }
 
-enum err confirmations_read_wait(const struct request *req, bool needs_wait_for, uint64_t *ret_until_ms,
-                                 struct why *why)
+enum err confirmations_parse_wait(const struct request *req, bool needs_wait_for, uint64_t *ret_until_ms,
+                                  struct why *why)
 {
     struct bytes text;
     bool has_wait_for = query_has(&req->query, "wait_for");

@@ -13,14 +13,14 @@
 enum { CURSOR_VERSION = 1, CRC_BYTES = 4 };
 #define SCOPE_HASH_KEY 0x4c43555253000001ull
 
-uint64_t cursor_scope(const char *list, struct channel channel, struct bytes more)
+uint64_t cursor_scope(const char *list, struct channel channel, struct bytes parameters)
 {
     uint64_t scope = hash64_of(bytes_of_string(list), SCOPE_HASH_KEY);
 
     /* The hash so far is the key of each next hash, so the scope depends on all parts. */
     if (channel.id.len > 0)
         scope = hash64_of_pair(scope + channel.type + 1, channel.id);
-    return more.len == 0 ? scope : hash64_of(more, scope);
+    return parameters.len == 0 ? scope : hash64_of(parameters, scope);
 }
 
 uint64_t cursor_scope_of_selection(const char *list, const struct selection *selection)
