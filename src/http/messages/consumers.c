@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes of /v1/consumers. A consumer is a named reader of the feed, the stream of all messages and deletes in
- * the channels that match a filter (base/consumer.h).
+/* The routes of /v1/consumers. A consumer is a named reader of the feed, the stream of all messages and deletes in the
+ * channels that match a filter (base/consumer.h).
  *
- * A request has three steps, and waits for other threads or nodes between them. First it reads all consumers from
- * slot 0 (confirmations_read_consumers, load_consumers_or_fail). Then a PUT or DELETE sends one CONSUMER command to slot 0
+ * A request has three steps, and waits for other threads or nodes between them. First it reads all consumers from slot
+ * 0 (confirmations_read_consumers, load_consumers_or_fail). Then a PUT or DELETE sends one CONSUMER command to slot 0
  * (send_command), after which a PUT continues as a GET. Last, a GET asks every slot for each consumer's lag
  * (read_lags), and replies.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. Slot 0 stores the consumers. A cursor has a log
- * index for each slot, and says how far a reader has come. A consumer confirms deletes by storing a cursor that is
- * past them. Its lag is the age of the oldest delete that it has not confirmed. The origin of a cursor says where
- * its feed began. The field `stated` has a consumer as a request states it: name, owner, filter and cursor. A slot
- * scan (slot_scan.h) goes through the slots in order: its callback `build_query` sets a slot's query, `visit` takes the
+ * index for each slot, and says how far a reader has come. A consumer confirms deletes by storing a cursor that is past
+ * them. Its lag is the age of the oldest delete that it has not confirmed. The origin of a cursor says where its feed
+ * began. The field `stated` has a consumer as a request states it: name, owner, filter and cursor. A slot scan
+ * (slot_scan.h) goes through the slots in order: its callback `build_query` sets a slot's query, `visit` takes the
  * answer of scan->slot, and `finish` runs at the end. */
 #include "http/messages/handlers.h"
 #include "http/request/access.h"
@@ -480,8 +480,8 @@ static void continue_put(struct request *req)
         read_lags(req, state, send_command); /* not for the lags: it makes the second check in each slot */
 }
 
-/* Reads the optional member `cursor` of a PUT into state->command, and sets state->cursor_origin. The cursor must be one of
- * this cluster, and of a feed with the consumer's filter. */
+/* Reads the optional member `cursor` of a PUT into state->command, and sets state->cursor_origin. The cursor must be
+ * one of this cluster, and of a feed with the consumer's filter. */
 static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers_request *state,
                             struct why *why)
 {

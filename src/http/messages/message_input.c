@@ -104,8 +104,8 @@ static enum err check_payload_size(struct request *req, struct message_input *it
     return OK;
 }
 
-/* Sets *ret to the payload's encoding. encoding_name is the member 'payload_encoding', or NULL. Without it, the type of the
- * payload decides. A number, a boolean or null is then refused: it is more often a missing pair of quotes or an
+/* Sets *ret to the payload's encoding. encoding_name is the member 'payload_encoding', or NULL. Without it, the type of
+ * the payload decides. A number, a boolean or null is then refused: it is more often a missing pair of quotes or an
  * unset variable than a message. */
 static enum err read_encoding(struct request *req, struct message_input *item, const struct jvalue *encoding_name,
                               const struct jvalue *payload, uint8_t *ret)
@@ -220,8 +220,9 @@ static enum err read_time_member(const struct jvalue *object, const char *name, 
     return value == NULL ? OK : parse_time(name, value->raw, ret_ms, why);
 }
 
-/* Reads `version`, `edited_at` and `expires_at`, which an imported message keeps from its export. The caller has
- * already read `timestamp`, and `ttl` into expire_s. */
+/* Reads the optional members `version`, `edited_at` and `expires_at`, which an imported message keeps from its export,
+ * and checks them against its timestamp. The caller has already read `timestamp` into item->original, and `ttl` into
+ * expire_s. A time or ttl of 0 means that the member is absent. */
 static enum err read_edit_and_expiry(struct request *req, struct message_input *item, const struct jvalue *object,
                                      struct why *why)
 {
@@ -235,13 +236,12 @@ static enum err read_edit_and_expiry(struct request *req, struct message_input *
     if (err != OK)
         return err;
 
-    message->edits = (uint32_t)(version - 1);
-    bool is_edited = version > 1;
-    if (is_edited != (message->edited_ms != 0))
+    message->edits = (uint32_t)(version - 1); /* a message that was never edited has version 1 */
+    if ((version > 1) != (message->edited_ms != 0))
         return why_set(why, ERR_BAD_PARAMETER, "'edited_at' and a 'version' above 1 must be given together");
-    if (is_edited && (sent_ms == 0 || message->edited_ms < sent_ms))
+    if (version > 1 && (sent_ms == 0 || message->edited_ms < sent_ms))
         return why_set(why, ERR_BAD_PARAMETER, "'edited_at' needs a 'timestamp' that is not after it");
-    if (is_edited && message->edited_ms > node_time_ms(http_node(req->http)))
+    if (version > 1 && message->edited_ms > node_time_ms(http_node(req->http)))
         return why_set(why, ERR_TIMESTAMP_IN_FUTURE, "'edited_at' is in the future");
 
     if (expires_ms == 0)
@@ -260,7 +260,8 @@ static enum err read_edit_and_expiry(struct request *req, struct message_input *
     return OK;
 }
 
-/* Reads the optional member `import_position`, an object with exactly the members `timestamp` and `count`. */
+/* Reads the optional member `import_position`, an object with exactly the members `timestamp` and `count`. *ret must be
+ * zeroed. */
 static enum err read_import_position(struct request *req, const struct jvalue *object, struct import_position *ret,
                                      struct why *why)
 {
@@ -343,8 +344,9 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;
 }
 
-/* Clears item, and gives it the channel of the request's path and a random salt. A hash of the message can outlive its
- * delete. The salt goes into that hash, so that nobody can use it to confirm a guess of the text. */
+/* Clears item, and gives it the channel of the request's path and a random salt. A hash of the message can remain
+ * stored after the message is deleted. The salt goes into that hash, so that nobody can find the deleted text by
+ * hashing guesses. */
 static void init_item(struct request *req, struct message_input *item)
 {
     memset(item, 0, sizeof(*item));
@@ -402,6 +404,8 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
 enum err message_input_read_raw(struct request *req, struct message_input *item)
 {
     init_item(req, item);
+    /* The query_ functions and parse_time write their error to `why`, so make that the item's own. check_payload_size
+     * and parse_ttl store their error in the item themselves. */
     struct why *why = item->why = arena_zero(&req->arena, sizeof(*why));
 
     item->message.payload = req->body;

@@ -72,8 +72,9 @@ static enum err refuse_both(const struct query *query, const char *a, const char
     return OK;
 }
 
-/* Reads the bounds of the range of seqs into state->query, where 0 means no bound. The parameters start_seq and
- * end_seq are inclusive, after_seq and before_seq exclusive. */
+/* Reads the range of seqs into from_seq and to_seq of state->query. Those are inclusive, and 0 means no bound. The
+ * client gives each bound as either inclusive (start_seq, end_seq) or exclusive (after_seq, before_seq). If the bounds
+ * leave no seq between them, sets state->is_empty_range, which overrides from_seq and to_seq. */
 static enum err read_bounds(struct request *req, struct page_state *state, struct why *why)
 {
     struct msg_page_query *query = &state->query;
@@ -125,7 +126,7 @@ static enum err read_seqs(struct request *req, struct page_state *state, struct 
     uint32_t count = 0;
     state->seqs = arena_alloc(&req->arena, HTTP_PAGE_MAX_SEQS * sizeof(*state->seqs));
     size_t start = 0;
-    while (start <= text.len) {
+    while (start <= text.len) { /* <=, so that the empty item at the end of "3," is seen and refused */
         size_t end = start;
         while (end < text.len && text.data[end] != ',')
             end++;
@@ -265,8 +266,8 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
     query->limit = (uint32_t)limit;
 
     /* For a first page in ascending order, choose at which end of the range it lies. By default it has the newest
-     * messages, as in a chat window. It has the oldest if the client gave a starting point (wants_oldest_messages). For later
-     * pages, read_cursor has restored this choice. */
+     * messages, as in a chat window. It has the oldest if the client gave a starting point (wants_oldest_messages). For
+     * later pages, read_cursor has restored this choice. */
     if (!query_has(&req->query, "cursor"))
         query->newest = !query->descending && !wants_oldest_messages(&req->query);
     return err;
@@ -288,8 +289,8 @@ static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, ui
     return hash;
 }
 
-/* Sets the ETag of a page: a hash of its seqs, deleted ranges and edits, and of the channel's first and last seq.
- * Payloads need not be hashed, because only an edit changes them. */
+/* Sets the ETag of a page: a hash of its seqs, deleted ranges and edits, of where the next page begins, and of the
+ * channel's first and last seq. Payloads need not be hashed, because only an edit changes them. */
 static void set_page_etag(struct request *req, const struct msg_page *page)
 {
     enum { FIRST_MESSAGE_AT = 5, LAST_MESSAGE_AT, NUMBERS_COUNT }; /* indexes in numbers[], after its first five */
@@ -497,8 +498,9 @@ static bool continue_search(struct request *req, struct page_state *state, const
     if (state->search_steps == HTTP_SEARCH_PIECES)
         return false;
 
-    /* The first step has already waited until the store was up to date, so no new READ is needed. Only replace the
-     * query in req->call by one that starts after this page. continue_after_read then runs it. */
+    /* The READ has only waited until this node's store was up to date, and need not be repeated. It is
+     * continue_after_read that runs the query in req->call. So replace that query by one that starts after this page,
+     * and schedule continue_after_read again. */
     state->next_seq = page->next_seq;
     req->queries_count = 0; /* drops the previous query */
     add_page_query(req, state);
@@ -573,8 +575,8 @@ static void reply_raw(struct request *req, const struct msg_message *message)
     reply_send(req, 200, MEDIA_RAW);
 }
 
-/* Replies that a message cannot be read. For a deleted one, the reply has the id of the delete. delete_index is the
- * log index of that delete, or 0 if it is not known. */
+/* Replies that a message cannot be read. For a deleted one, the reply has the id of the delete, which consists of the
+ * channel's slot (shard) and delete_index. That is the log index of the delete, or 0 if it is not known. */
 static void reply_message_error(struct request *req, enum err err, const struct why *why, uint64_t delete_index)
 {
     reply_problem_begin(req, err, why);

@@ -30,8 +30,9 @@ enum { FIXED_MAX_BYTES = 192 }; /* maximum size of names and numbers between two
 
 void payload_write_message(struct buf *buf, const struct msg_message *message)
 {
-    /* A message has three stretches of keys and numbers, each of at most FIXED_MAX_BYTES. The direct writes below need
-     * room only for the first. Reserve the likely size of the rest too, so that the buffer seldom grows again. */
+    /* The keys and numbers come in three runs: before client_msg_no, before the payload, and after it. Each has at most
+     * FIXED_MAX_BYTES. Only the first run needs its room now, but reserving the likely size of the whole message saves
+     * growing the buffer several times. */
     buf_reserve(buf, 3 * FIXED_MAX_BYTES + message->body.from_uid.len + message->body.client_msg_no.len +
                          base64_encoded_len(message->body.payload.len));
     uint8_t *at = buf->data + buf->len;
@@ -72,7 +73,7 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
         jwrite_string(buf, message->body.payload);
         APPEND_LITERAL(buf, ",\"payload_encoding\":\"utf8\"}");
         break;
-    default:
+    default: /* PAYLOAD_BASE64 */
         buf_put_u8(buf, '"');
         base64_append(buf, message->body.payload);
         APPEND_LITERAL(buf, "\",\"payload_encoding\":\"base64\"}");

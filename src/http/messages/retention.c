@@ -87,7 +87,7 @@ void retention_get_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct limits_request *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    request_ask(req, MSG_QUERY_CHANNEL);
+    request_ask(req, MSG_QUERY_CHANNEL); /* only adds the query; read_options_start starts the read */
     enum err err = read_options_parse(req, &state->options, &why);
     if (err != OK)
         reply_problem(req, err, &why);
@@ -213,6 +213,7 @@ static void remove_limits(struct request *req)
         store_limits(req, state);
 }
 
+/* Handles a DELETE. First reads the channel, to see whether it has any limits to remove. */
 void retention_delete_run(struct request *req)
 {
     req->state = arena_zero(&req->arena, sizeof(struct limits_request));

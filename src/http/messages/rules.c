@@ -94,6 +94,7 @@ static void reply_list(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Handles GET /v1/retention: reads the list from slot 0, and then runs reply_list. */
 void rules_run(struct request *req)
 {
     new_state(req)->update.decide = reply_list;
@@ -177,9 +178,11 @@ static enum err check_permission(struct request *req, const struct retention_rul
         return why_set(why, ERR_FORBIDDEN,
                        "a token for all channels has set the rule '%.*s', and only such a token can change it",
                        (int)req->name.len, (const char *)req->name.data);
+    /* A DELETE of a rule that is missing or invisible is not refused here: put_or_delete_rule answers it with 404. */
     if (state->is_delete)
         return OK;
 
+    /* A PUT adds a new rule, or replaces the old one. */
     if (old == NULL)
         return check_room_for_rule(req, &state->update.all, why);
     if (!is_visible)

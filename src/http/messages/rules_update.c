@@ -101,9 +101,8 @@ static void build_count_query(struct slot_scan *scan, uint32_t slot, uint32_t li
     (void)limit; /* the answer is a count */
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot, .rules = update->query};
 
-    /* The scan prepares queries for several slots in advance, and those start at the beginning. Only scan->slot may be
-     * partly counted, because a large slot takes several queries. Continue where its last answer has stopped: at the
-     * channel `next`, and at the place `ttls` among that channel's messages with a time to live. */
+    /* A large slot takes several queries, so the slot that is being counted (scan->slot) continues where its previous
+     * answer stopped. The scan also prepares queries for later slots in advance. Those start at the beginning. */
     if (slot == scan->slot) {
         ret->rules.after = update->counted.next;
         ret->rules.ttl_place = update->counted.ttl_place;
@@ -124,9 +123,9 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
         update->counted.held_messages += answer.rules.held_messages;
         update->counted.channels += answer.rules.channels;
 
-        /* Save where the slot's next query must continue: at the channel `next`, and within it at `ttls`, a place among
-         * its messages with a time to live. An empty channel id means that the slot is done. The id is freed with the
-         * answer, so it is copied to update->next_id. */
+        /* Save where the slot's next query must continue: at the channel `next` and, among that channel's messages with
+         * a time to live, at ttl_place. An empty channel id means that the slot is done, and makes the next slot start
+         * at its beginning. The id is freed with the answer, so it is copied to update->next_id. */
         struct channel next = answer.rules.next;
         update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
         update->counted.ttl_place = answer.rules.ttl_place;

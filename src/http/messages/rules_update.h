@@ -13,8 +13,8 @@
 struct rules_update {
     struct slot_scan scan;      /* for the caller; must be the first member */
     struct retention_rules all; /* as read from slot 0; in the request's arena */
-    /* Runs after each read of `all`. It replies, starts the scan, or calls rules_update_propose, rules_update_send_copies
-     * or rules_update_dry_run. */
+    /* Runs after each read of `all`. It replies, starts the scan, or calls rules_update_propose,
+     * rules_update_send_copies or rules_update_dry_run. */
     request_handler *decide;
     request_handler *done; /* runs when all slots have `all`, or a later revision */
 
@@ -28,8 +28,8 @@ struct rules_update {
  * error if a slot fails. */
 void rules_update_begin(struct request *req);
 /* Asks slot 0 to store the rules and holds in update->all, which the caller has changed, as the next revision, and then
- * calls rules_update_send_copies. If another request has changed the rules first, reads them again and runs update->decide
- * again. */
+ * calls rules_update_send_copies. If another request has changed the rules first, reads them again and runs
+ * update->decide again. */
 void rules_update_propose(struct request *req);
 /* Sends update->all to the slots other than 0, and then runs update->done. Call it directly for the retry of a
  * change that slot 0 has, but other slots may lack. */

@@ -2,15 +2,15 @@
 /* Counts the messages that a selector matches, and begins the job that deletes them. A selector (struct selection)
  * chooses messages in many channels, by sender, channel and time.
  *
- * The job begins with one command in every slot. The slots' leaders then delete the messages (src/node/jobs), and
- * any node can report the job (http/cluster/delete_jobs.c).
+ * The job begins with one command in every slot. The slots' leaders then delete the messages (src/node/jobs), and any
+ * node can report the job (http/cluster/delete_jobs.c).
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
- * in order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
- * the end. A channel is held while a legal hold forbids deletes and edits in it. A blocked user cannot send. An
- * erasure is a job that also removes the messages' bytes from the files at once. The salt is a random secret with
- * which the selector's names are hashed, so that the cluster can drop the names while the client can still show what
- * the job's certificate of erasure is about. A limited token is an access token for only some channels. */
+ * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots in
+ * order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
+ * the end. A channel is held while a legal hold forbids deletes and edits in it. A blocked user cannot send. An erasure
+ * is a job that also removes the messages' bytes from the files at once. The salt is a random secret with which the
+ * selector's names are hashed, so that the cluster can drop the names while the client can still show what the job's
+ * certificate of erasure is about. A limited token is an access token for only some channels. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -67,7 +67,7 @@ static void count_channel(struct request *req, struct count_state *state, const 
             return;
     }
 
-    /* selection_walk_count_channel increments walk.channels, unless the previous answer ended with this same channel. */
+    /* A channel can span two answers. It is new, and added to walk.channels, only in the first. */
     struct channel channel = found->channel;
     bool is_new = selection_walk_count_channel(&state->walk, channel);
     if (is_new && state->walk.channels <= EXAMPLES_MAX)
@@ -92,7 +92,7 @@ static enum err add_counts(struct request *req, struct slot_scan *scan, struct w
         state->held_empty_channels += found->held_empty_channels;
         state->is_user_blocked |= found->is_blocked;
 
-        /* If the slot has more, the scan asks it again. Move the query past the channels of this answer. */
+        /* If the slot has more, the scan asks it again, with a query that continues after this answer. */
         scan->has_more_items = found->more;
         selection_walk_advance(&state->walk, found);
     }
@@ -184,7 +184,7 @@ enum { COUNT_MAX_MS = 1000 };
 struct deletion {
     struct count_state count; /* must be the first member */
     uint64_t count_until_ms;  /* monotonic time */
-    bool is_count_valid;      /* count.walk.messages is complete */
+    bool is_count_valid;      /* counting has begun, and was not given up */
     struct command command;
     const char *salt; /* in the arena; the names in the selector are hashed with it */
     bool has_client_salt, dry_run;
@@ -262,14 +262,15 @@ static void reply_job_begun(struct request *req, bool is_repeated)
     reply_send(req, 202, MEDIA_JSON);
 }
 
-/* Sets the job's id, in req->job and in the command, to a hash of the salt and the command. So a repeated request
- * continues the same job, and a different request cannot. Also completes the selector with the hash of its names and
- * the token's channel prefix. */
+/* Fills in the parts of a delete job's command that the server computes: the hash of the selector's names, the job's id
+ * (also stored in req->job), and the token's channel prefix. The id is a hash of the salt and the command. So a
+ * repeated request continues the same job, and a different request cannot. */
 static void complete_job_command(struct request *req, const char *salt, struct command *command)
 {
     struct command_delete_job *job = &command->delete_job;
 
-    /* The job keeps this hash of the selector's user and channel names after it has dropped the names themselves. */
+    /* The user and channel names in the selector can be personal data, so the job may drop them when it ends. This hash
+     * remains. With the salt, the client can use it to prove which names the job was about. */
     job->selection.names_hash = certificate_hash_names(salt, &job->selection, &req->arena);
 
     /* The id is a fixed prefix and the first hex digits of the command's salted hash. */
@@ -314,12 +315,11 @@ static void begin_job(struct request *req)
     }
     complete_job_command(req, deletion->salt, &deletion->command);
 
-    /* Consumers are registered clients that keep copies of messages. A job's status shows whether the consumers of its
-     * channels have confirmed the deletes. Normally the job's selector tells which consumers those are.
+    /* Consumers are registered clients that keep copies of messages. A job's status shows whether the consumers that
+     * follow its channels have confirmed the deletes. It finds them by the channel id or prefix in the selector.
      *
-     * But some jobs remove the channel id or prefix from their selector when they end, because it can be personal data.
-     * Such a job reads the consumers now. exclude_consumers_and_begin records which ones need not confirm, and then begins
-     * the job. */
+     * Some jobs drop that id or prefix when they end, because it can be personal data. Such a job must record
+     * beforehand which consumers it does not concern, so the consumers are read first. */
     if (selection_loses_channel_names(&deletion->command.delete_job.selection))
         confirmations_read_consumers(req, exclude_consumers_and_begin);
     else
@@ -363,7 +363,8 @@ void selector_delete_run(struct request *req)
     struct command_delete_job *job = &deletion->command.delete_job;
     deletion->command.kind = COMMAND_DELETE_JOB;
     job->step = DELETE_JOB_BEGIN;
-    /* job->job is the job's id, which complete_job_command computes later. Until then, command_check needs a placeholder. */
+    /* job->job is the job's id, which complete_job_command computes later. Until then, command_check needs a
+     * placeholder. */
     job->job = bytes_of_string(DELETE_JOBS_PREFIX);
 
     enum err err = read_body(req, job, &deletion->dry_run, &why);

@@ -101,8 +101,8 @@ static enum err export_next_messages(struct request *req, struct selected_export
 {
     struct stream_query *slot_reader = &export->slot_reader;
 
-    /* stream_query_read uses req->slot to find an up-to-date replica, and selected.slot chooses the rows. The walk's
-     * query serves all slots, so its copy gets the slot here. */
+    /* The slot is needed in three places: req->slot tells stream_query_read which replica must be up to date, the
+     * query's `slot` says which slot is asked, and selected.slot chooses the rows. */
     req->slot = export->slot;
     slot_reader->queries_count = 1;
     slot_reader->queries[0] =
@@ -115,7 +115,7 @@ static enum err export_next_messages(struct request *req, struct selected_export
     const struct msg_selected *found = &slot_reader->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
-        selection_walk_count_channel(&export->walk, channel->channel); /* counts the channel for the totals */
+        selection_walk_count_channel(&export->walk, channel->channel);
         for (uint64_t k = 0; k < channel->count; k++)
             write_message(export, channel->channel, &channel->messages[k], &req->out);
     }
@@ -124,8 +124,8 @@ static enum err export_next_messages(struct request *req, struct selected_export
     selection_walk_advance(&export->walk, found);
     if (!found->more) {
         export->slot++;
-        /* needs_read_call was set if this node could not read the finished slot from its own store. It may be able to read the
-         * next one, so try that first. */
+        /* needs_read_call was set if this node could not read the finished slot from its own store. It may be able to
+         * read the next one, so try that first. */
         slot_reader->needs_read_call = false;
     }
     return OK;
@@ -153,6 +153,7 @@ static enum stream_next write_next_part(struct request *req)
     if (access_check_selection(req, &export->walk.query.selection, &why) != OK) /* the tokens may have been reloaded */
         return break_stream(req, why.err, why.text);
 
+    /* If the previous call has started to confirm slots, those reads have now ended. */
     if (export->is_confirming) {
         const struct node_call *failed = finish_confirming(export);
         if (failed != NULL)
@@ -164,7 +165,7 @@ static enum stream_next write_next_part(struct request *req)
         write_totals(export, &req->out);
         return STREAM_WROTE;
     }
-    if (export->slot == export->confirmed_end) {
+    if (export->slot == export->confirmed_end) { /* all confirmed slots are exported */
         start_confirming(req, export, /* next */ NULL);
         return STREAM_WAITS;
     }
@@ -188,7 +189,7 @@ static void begin_stream(struct request *req)
         return;
     }
 
-    enum err err = request_admit_reader(req, &why);
+    enum err err = request_admit_reader(req, &why); /* fails if too many streams and long polls are open */
     if (err != OK)
         reply_problem(req, err, &why);
     else

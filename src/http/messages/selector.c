@@ -92,7 +92,8 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     if (err == OK && before != NULL) /* a time can also be a JSON number, which is parsed from its raw text */
         err = read_time_limit(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
 
-    bool has_condition = fields_present(selection_fields(ret)) != 0; /* each field of *ret is a condition */
+    /* *ret was zeroed, so any field that is set now is a condition from the body. */
+    bool has_condition = fields_present(selection_fields(ret)) != 0;
     if (err == OK)
         err = check_all_or_condition(body, has_condition, why);
     return err == OK ? check_selector(req, ret, why) : err;

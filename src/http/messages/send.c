@@ -86,7 +86,8 @@ static enum err read_item(struct request *req, struct message_input *item, struc
         return err;
     }
 
-    /* With a JSON body, the message's members must be in the body. In the query, they would be ignored. */
+    /* The route accepts parameters such as `from_uid` in the query, for use with a raw body. With a JSON body they
+     * would be silently ignored, so refuse them. route->members lists the names that belong in the body. */
     for (uint32_t i = 0; i < req->query.count; i++) {
         struct bytes name = req->query.items[i].name;
         if (words_has(req->route->members, name))
@@ -130,11 +131,11 @@ static enum err read_idempotency_key(const struct request *req, struct bytes *cl
     return OK;
 }
 
-/* Sends the command that appends the message.
+/* Sends the command that appends the message. After an error nothing was sent, and the caller must reply.
  *
- * The client's conditions (expected_last_seq and If-Match) are not checked here, but when the command is applied. So no
- * other write can come between the check and the append. A retry is also recognized only then; a check here would
- * refuse it, because its first try has changed the channel. */
+ * The client's conditions (expected_last_seq and If-Match) go into the command, and are checked when it is applied. So
+ * no other write can come between the check and the append. Checking them here would also refuse the retry of a
+ * successful send, because the first try has raised the channel's last seq. */
 static enum err start_append(struct request *req, struct send *send, struct why *why)
 {
     struct message_input *item = &send->item;

@@ -87,8 +87,11 @@ static bool has_any_error(const struct sync *sync)
     return false;
 }
 
-/* Reads one item of `channels`. Returns an error if the item is malformed. An error of access or of the position is
- * stored in the entry instead, and affects only that channel. */
+/* Parses one item of the array `channels`. Stores the channel in *entry and *reader. The reader also gets the optional
+ * position and read_seq, the seq above which messages count as unread.
+ *
+ * A malformed item returns an error, which fails the whole request. Denied access or a bad position fails only this
+ * channel: the error is stored in the entry, and the result is OK. */
 static enum err read_entry(struct request *req, const struct jvalue *item, struct synced_channel *entry,
                            struct msg_reader *reader, struct why *why)
 {
@@ -115,7 +118,7 @@ static enum err read_entry(struct request *req, const struct jvalue *item, struc
     entry->channel = reader->channel = (struct channel){(uint8_t)type, arena_copy(request_scratch(req), id->string)};
     err = access_check_channel(req, reader->channel, why);
 
-    /* A position that is not a string is treated like an empty string. */
+    /* A position that is not a string is passed as empty text, which position_parse refuses. */
     if (err == OK && position != NULL)
         err = position_parse(position->kind == JVALUE_STRING ? position->string : BYTES_NONE, reader->channel,
                              &reader->position, why);
@@ -237,11 +240,10 @@ static void encode_or_decode_reader(struct codec *codec, struct msg_reader *read
 }
 
 /* Saves memory during a wait: encodes the channels and positions in sync->packed, and frees the scratch arena, which
- * has the entries and groups. */
+ * has the entries and groups. unpack_after_wait rebuilds them. Does nothing if an entry has an error. */
 static void pack_for_wait(struct request *req, struct sync *sync)
 {
-    /* Packing would lose the errors of the entries. A request with an error waits only briefly, so leave it as it
-     * is. */
+    /* Packing would lose the errors. It would also gain little: such a request waits at most ERROR_WAIT_MS. */
     if (has_any_error(sync))
         return;
 
@@ -274,8 +276,9 @@ static void unpack_after_wait(struct request *req, struct sync *sync)
 
     make_groups(req, sync, readers);
 
-    /* Restore each group's applied_index, the log index up to which it was read. wait_for_changes has copied it into
-     * the interest of each of the group's channels, group after group. So take it from the group's first interest. */
+    /* Restore each group's applied_index, the log index up to which it was read. That index has survived the wait in
+     * sync->interests, which has one item per channel, ordered by group. make_groups has rebuilt the groups in the same
+     * order. For example, groups of 3 and 2 channels find their indexes in interests[0] and interests[3]. */
     uint32_t first_interest = 0;
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct synced_slot *group = &sync->groups[i];
@@ -465,8 +468,8 @@ static void run_pass(struct request *req);
 /* Starts the READs for the next pass, which runs when they have ended. Returns false if no group needs one.
  *
  * For the request's first pass (is_first_pass), every group gets a linearizable READ, to see every write that was
- * acknowledged before the request. Later, only the groups with needs_read_call get one, and a cheaper read at the leader
- * (NODE_LEADER) will do. */
+ * acknowledged before the request. Later, only the groups with needs_read_call get one, and a cheaper read at the
+ * leader (NODE_LEADER) will do. */
 static bool start_reads(struct request *req, struct sync *sync, bool is_first_pass)
 {
     uint32_t count = 0;
@@ -502,13 +505,14 @@ static void continue_after_wait(struct request *req)
     run_pass(req);
 }
 
-/* Suspends the request until one of its channels changes or the wait ends. */
+/* Suspends the request until one of its channels changes or the wait ends. If the server already has too many long
+ * polls and streams, replies with an error instead. */
 static void wait_for_changes(struct request *req, struct sync *sync)
 {
     struct why why = {.err = OK};
     uint32_t count = 0;
 
-    /* The first wait counts the request towards the server's limit on requests that stay open (req->is_reader). */
+    /* Count the request towards that limit only once: request_admit_reader sets req->is_reader. */
     if (!req->is_reader && request_admit_reader(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;

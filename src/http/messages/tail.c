@@ -84,12 +84,11 @@ static void write_record_event(struct request *req, const struct msg_delete_reco
  * must cover only what has been sent so far. */
 static void write_change_events(struct request *req, struct tail_stream *tail, const struct msg_change *change)
 {
-    /* The order is: edits, deleted ranges, delete records, new messages. A position cannot point into the middle of the
-     * first two kinds. Their events get the id before_edits, from which a client receives them all again. */
+    /* The events come in this order: edits, deleted ranges, delete records, new messages. The three positions below
+     * mark points in that order. No position can say that only some of the edits and ranges were received. So until the
+     * last of them, the id stays before_edits, and a client that reconnects gets them all again. */
     struct msg_position before_edits = msg_change_during(change, tail->reader.position);
-    /* change->start is the position of a client that has the edits and the ranges, but no record and no new message. */
     struct msg_position before_records = change->start;
-    /* msg_change_after gives the position after all deletes, and after the messages up to a seq: here, the old ones. */
     struct msg_position before_messages = msg_change_after(change, change->start.seq);
     bool has_deletes = change->deleted_count + change->records_count > 0;
 
@@ -185,7 +184,8 @@ static enum stream_next write_next_part(struct request *req)
         write_head_event(req, tail, &source->answers[HEAD_QUERY].channel);
     }
 
-    /* If more changes are waiting, reading them may need the disk. is_long moves the next call off the event loop. */
+    /* If the answer could not hold all changes, the client is behind, and the next read may need the disk. is_long
+     * moves the next call of this function off the event loop. */
     req->is_long = changes->items[0].more;
     if (req->out.len > 0)
         return STREAM_WROTE;
@@ -199,8 +199,9 @@ static enum stream_next write_next_part(struct request *req)
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* If the client gave a position, returns any error that the first read has found in it. Otherwise sets the position
- * to after_seq or to the end of the channel. */
+/* Determines where the stream starts, from the answer of the first read. If the client gave a position (its history is
+ * not 0), that read asked for the changes since then, and shows whether the position is valid. Otherwise it asked for
+ * the channel's state, and the stream starts after after_seq or, by default, after the last message. */
 static enum err check_or_set_start_position(struct request *req, struct tail_stream *tail,
                                             const struct msg_answer *answer, struct why *why)
 {
@@ -229,7 +230,7 @@ static void begin_stream(struct request *req)
     if (err == OK)
         err = check_or_set_start_position(req, tail, &answer, &why);
     if (err == OK)
-        err = request_admit_reader(req, &why);
+        err = request_admit_reader(req, &why); /* fails if too many streams and long polls are open */
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -275,7 +276,8 @@ void tail_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct tail_stream *tail = req->state = arena_zero(&req->arena, sizeof(*tail));
-    /* The query for changes also counts the unread messages, those above read_seq. A tail needs no such count. */
+    /* The query for changes also counts the unread messages, those above read_seq. A tail needs no such count, and
+     * UINT64_MAX leaves nothing to count. */
     tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX};
     tail->has_after_seq = query_has(&req->query, "after_seq");
 

@@ -73,7 +73,7 @@ static void copy_caller(struct request *req, const struct token *token)
     req->caller.grants_count = token->grants_count;
 }
 
-/* Looks up a token, and sets req->caller if it is known. Also notes the version of the token set, so that
+/* Returns whether the token is known, and if so sets req->caller. Also records the version of the token set, so that
  * access_is_outdated notices a reload. */
 static bool authenticate_caller(struct request *req, struct bytes token)
 {
@@ -381,6 +381,7 @@ void access_log(const struct request *req, const char *remote, uint64_t now_us)
         !admit_log_line(req->http->access, now_us, &left_out))
         return;
 
+    /* A HEAD request uses the route of GET. A request that matches no route is logged with "-". */
     const char *method = "-";
     if (req->route != NULL)
         method = exchange_of(req)->is_head ? "HEAD" : req->route->method;

@@ -84,9 +84,9 @@ bool access_is_unlimited(const struct request *req);
 MUST_USE enum err access_check_again(struct request *req, struct why *why);
 /* Returns whether the tokens were replaced since the request was checked. */
 bool access_is_outdated(const struct request *req);
-/* Call this when a request has ended. Writes one line to the audit log for each delete and each admin request,
- * whatever its result. Admin requests that only read are logged only if they were denied, or with the option
- * `audit_reads`. remote is the client's address. */
+/* Call this when a request has ended. Writes one line to the audit log for each delete and each admin request, whatever
+ * its result. Admin requests that only read are logged only if they were denied, or with the option `audit_reads`. A
+ * denied request of any route also causes a rate-limited warning. remote is the client's address. */
 void access_audit(const struct request *req, const char *remote);
 /* Writes one line to the access log for a request that has ended, if the option `log_access` is set. remote is the
  * client's address. */

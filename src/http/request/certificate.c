@@ -40,9 +40,9 @@ static bool decode_valid_statement(struct request *req, const struct node_call *
     if (call->err != OK || !node_attested_decode(blob_bytes(call->answer), arena, ret))
         return false;
 
-    /* The other node has also signed the delete record and the list of nodes that were removed from the cluster. Fill
-     * in this node's version of both. If the two nodes disagree on them, for example because one lags behind, the check
-     * of the signature below fails. */
+    /* The signature also covers the delete record and the list of nodes that were removed from the cluster. Both are
+     * taken from this node, not from the answer. If the signer saw them differently, for example because one node lags
+     * behind, certificate_is_signed fails below. */
     struct certificate_statement *statement = &ret->statement;
     statement->record = issuing->record;
     statement->removed = issuing->cluster.removed;
@@ -89,7 +89,7 @@ static enum err write_certificate(struct request *req, struct arena *arena, stru
     certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
     certificate.are_consumers_unknown = !issuing->confirmations->is_known;
 
-    buf_clear(&req->out);
+    buf_clear(&req->out); /* may hold the certificate of an attempt that failed verification */
     enum err err = certificate_write(&certificate, node_key(node), &req->out, why);
     if (err != OK)
         return err;
@@ -118,7 +118,7 @@ static void reply_or_ask_again(struct request *req)
     } else if (now_ms < issuing->retry_until_ms && !http_is_stopping(req->http)) {
         request_wait_until(req, now_ms + RETRY_PAUSE_MS, ask_nodes);
     } else {
-        buf_clear(&req->out);
+        buf_clear(&req->out); /* drops the invalid certificate */
         reply_problem(req, why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", cause.text), &why);
     }
 }

@@ -30,9 +30,9 @@ void confirmations_read_consumers(struct request *req, request_handler *next)
      * timeout. So each read gets a full timeout of its own. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
 
-    /* The list of consumers is large, so repeated reads must not pile up in the request's arena. is_long keeps the
-     * event loop from loading the list into that arena. Instead, `next` runs on a worker thread, where
-     * confirmations_compute loads the list and frees it again. */
+    /* Without is_long, the event loop would load the answer into the request's arena, which is freed only when the
+     * request ends. The list of consumers is large, and repeated reads would pile up there. With is_long, `next` runs
+     * on a worker thread and loads the list itself, so it can use a temporary arena. */
     req->is_long = true;
     request_wait_calls(req, &req->call, 1, next);
 }
@@ -71,8 +71,8 @@ static void fill_confirmations(struct request *req, const struct consumers *cons
     }
 }
 
-/* Decodes the consumers that confirmations_read_consumers has read into arena, which the caller initializes. Call free_consumers
- * afterwards, also after an error. */
+/* Decodes the consumers that confirmations_read_consumers has read into arena, which the caller initializes. Call
+ * free_consumers afterwards, also after an error. */
 static enum err decode_consumers(struct request *req, struct arena *arena, struct consumers *ret, struct why *why)
 {
     if (req->call.err != OK)
