@@ -51,12 +51,12 @@ enum config_option config_table_find(const char *key)
  * "http.listen", only the section is wrong, and the result is at most SIMILAR_DISTANCE. */
 static size_t key_distance(const char *mistyped, const char *key)
 {
-    const char *last_dot = strrchr(key, '.');
-    const char *mistyped_word = strrchr(mistyped, '.');
-    mistyped_word = mistyped_word != NULL ? mistyped_word + 1 : mistyped;
+    const char *key_last_dot = strrchr(key, '.');
+    const char *mistyped_last_word = strrchr(mistyped, '.');
+    mistyped_last_word = mistyped_last_word != NULL ? mistyped_last_word + 1 : mistyped;
 
     size_t distance = words_distance(bytes_of_string(mistyped), bytes_of_string(key));
-    if (last_dot != NULL && strcmp(last_dot + 1, mistyped_word) == 0 && distance > SIMILAR_DISTANCE)
+    if (key_last_dot != NULL && strcmp(key_last_dot + 1, mistyped_last_word) == 0 && distance > SIMILAR_DISTANCE)
         return SIMILAR_DISTANCE;
     return distance;
 }
@@ -113,12 +113,12 @@ const struct config_type_row config_table_types[] = {
 static bool parse_with_unit(enum config_type type, const char *text, uint64_t *ret_value)
 {
     uint64_t value = 0;
-    size_t len = strspn(text, "0123456789");
-    if (!number_parse(bytes_of(text, len), UINT64_MAX, &value))
+    size_t digits_len = strspn(text, "0123456789");
+    if (!number_parse(bytes_of(text, digits_len), UINT64_MAX, &value))
         return false;
 
     for (const struct config_unit *unit = config_table_types[type].units; unit->name != NULL; unit++)
-        if (strcmp(unit->name, text + len) == 0)
+        if (strcmp(unit->name, text + digits_len) == 0)
             return !__builtin_mul_overflow(value, unit->factor, ret_value);
     return false;
 }

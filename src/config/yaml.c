@@ -6,8 +6,8 @@
  * aliases and multiple documents are errors.
  *
  * Terms: libyaml delivers the file as a series of events, such as the start of a mapping or a scalar (a single
- * value); loader->event is the current one. A section is a mapping that groups options, such as `http`. loader->path
- * has the keys that lead to the current event, joined by dots. */
+ * value); loader->event is the current one. A section is a mapping that groups options, such as `http`.
+ * loader->key_path has the keys that lead to the current event, joined by dots. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -17,17 +17,17 @@
 #include <string.h>
 #include <yaml.h>
 
-enum { PATH_MAX_BYTES = 200, DEPTH_MAX = 8 };
+enum { KEY_PATH_MAX_BYTES = 200, DEPTH_MAX = 8 };
 
 /* The state of the parser while it reads one file. */
 struct loader {
     struct config *config; /* borrowed */
-    const char *file;      /* borrowed; for messages */
+    const char *file_name; /* borrowed; for messages */
     yaml_parser_t parser;
     yaml_event_t event;
     bool has_event;
     bool is_given[CONFIG_OPTIONS_COUNT];
-    char path[PATH_MAX_BYTES]; /* the keys above the current event, joined by dots */
+    char key_path[KEY_PATH_MAX_BYTES]; /* the keys above the current event, joined by dots */
     struct why *why;
 };
 
@@ -37,7 +37,7 @@ static enum err add_position_to_error(struct loader *loader, enum err err)
 {
     if (err == OK)
         return OK;
-    why_wrap(loader->why, "%s:%zu:%zu", loader->file, loader->event.start_mark.line + 1,
+    why_wrap(loader->why, "%s:%zu:%zu", loader->file_name, loader->event.start_mark.line + 1,
              loader->event.start_mark.column + 1);
     return err;
 }
@@ -69,8 +69,8 @@ static enum err next_event(struct loader *loader)
     if (!loader->has_event) {
         assert(loader->parser.error != YAML_MEMORY_ERROR);
         const yaml_mark_t *mark = &loader->parser.problem_mark;
-        return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s", loader->file, mark->line + 1, mark->column + 1,
-                       loader->parser.problem != NULL ? loader->parser.problem : "not YAML");
+        return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s", loader->file_name, mark->line + 1,
+                       mark->column + 1, loader->parser.problem != NULL ? loader->parser.problem : "not YAML");
     }
 
     if (loader->event.type == YAML_ALIAS_EVENT)
@@ -107,7 +107,7 @@ static enum err read_list_option(struct loader *loader, enum config_option optio
     struct config_list items = {NULL, 0};
     if (config_table_rows[option].type != CONFIG_IS_LIST)
         return add_position_to_error(
-            loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a list", loader->path));
+            loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a list", loader->key_path));
 
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_SEQUENCE_END_EVENT) {
@@ -131,17 +131,17 @@ static enum err read_list_option(struct loader *loader, enum config_option optio
                                  config_table_set_list_take(loader->config, option, items, CONFIG_FILE, loader->why));
 }
 
-/* Sets the option at loader->path from the current event. */
+/* Sets the option at loader->key_path from the current event. */
 static enum err read_option(struct loader *loader)
 {
-    enum config_option option = config_table_find(loader->path);
+    enum config_option option = config_table_find(loader->key_path);
     assert(option != CONFIG_OPTIONS_COUNT); /* the caller has checked that the path names an option */
 
     if (loader->event.type == YAML_SEQUENCE_START_EVENT)
         return read_list_option(loader, option);
     if (loader->event.type != YAML_SCALAR_EVENT)
-        return add_position_to_error(
-            loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a section", loader->path));
+        return add_position_to_error(loader, why_set(loader->why, ERR_BAD_CONFIG,
+                                                     "'%s' must be a single value, not a section", loader->key_path));
 
     char *text = NULL;
     enum err err = copy_scalar(loader, &text);
@@ -153,11 +153,11 @@ static enum err read_option(struct loader *loader)
 
 static enum err read_mapping(struct loader *loader, unsigned depth);
 
-/* Reads the value of the key in loader->path, which push_key has found to be an option or a section. The current
+/* Reads the value of the key in loader->key_path, which push_key has found to be an option or a section. The current
  * event begins that value. depth is the number of sections around the key. */
 static enum err read_option_or_section(struct loader *loader, unsigned depth)
 {
-    if (config_table_find(loader->path) != CONFIG_OPTIONS_COUNT)
+    if (config_table_find(loader->key_path) != CONFIG_OPTIONS_COUNT)
         return read_option(loader);
     if (loader->event.type == YAML_MAPPING_START_EVENT)
         return read_mapping(loader, depth + 1);
@@ -166,10 +166,10 @@ static enum err read_option_or_section(struct loader *loader, unsigned depth)
     if (is_empty)
         return OK; /* a section whose options are all commented out */
     return add_position_to_error(
-        loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is a section, not an option", loader->path));
+        loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is a section, not an option", loader->key_path));
 }
 
-/* Appends the key in the current event to loader->path. The path must then name a section, or an option that the
+/* Appends the key in the current event to loader->key_path. The path must then name a section, or an option that the
  * file has not set yet. */
 static enum err push_key(struct loader *loader)
 {
@@ -181,22 +181,23 @@ static enum err push_key(struct loader *loader)
     if (err != OK)
         return err;
 
-    size_t len = strlen(loader->path);
-    int added_len = snprintf(loader->path + len, sizeof(loader->path) - len, "%s%s", len > 0 ? "." : "", text);
+    size_t len = strlen(loader->key_path);
+    int added_len = snprintf(loader->key_path + len, sizeof(loader->key_path) - len, "%s%s", len > 0 ? "." : "", text);
     free(text);
-    if (added_len < 0 || (size_t)added_len >= sizeof(loader->path) - len)
+    if (added_len < 0 || (size_t)added_len >= sizeof(loader->key_path) - len)
         return fail_at_event(loader, "the key is too long");
 
     /* A path that names no option (CONFIG_OPTIONS_COUNT) is either a section, such as "http", or a mistake. */
-    enum config_option option = config_table_find(loader->path);
+    enum config_option option = config_table_find(loader->key_path);
     if (option == CONFIG_OPTIONS_COUNT) {
-        if (is_section(loader->path))
+        if (is_section(loader->key_path))
             return OK;
-        return add_position_to_error(loader, config_table_unknown(loader->path, loader->why));
+        return add_position_to_error(loader, config_table_unknown(loader->key_path, loader->why));
     }
 
     if (loader->is_given[option])
-        return add_position_to_error(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->path));
+        return add_position_to_error(loader,
+                                     why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->key_path));
     loader->is_given[option] = true;
     return OK;
 }
@@ -208,8 +209,8 @@ static enum err read_mapping(struct loader *loader, unsigned depth)
     if (depth > DEPTH_MAX)
         return fail_at_event(loader, "too many levels");
 
-    /* Each iteration reads one key and its value. The key is appended to loader->path, and cut off again afterwards. */
-    size_t path_len = strlen(loader->path);
+    /* Each iteration reads one key and its value. The key is appended to loader->key_path, and cut off again afterwards. */
+    size_t path_len = strlen(loader->key_path);
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_MAPPING_END_EVENT) {
         err = push_key(loader);
@@ -217,7 +218,7 @@ static enum err read_mapping(struct loader *loader, unsigned depth)
             err = next_event(loader);
         if (err == OK)
             err = read_option_or_section(loader, depth);
-        loader->path[path_len] = '\0';
+        loader->key_path[path_len] = '\0';
         if (err == OK)
             err = next_event(loader);
     }
@@ -259,7 +260,7 @@ static enum err read_stream(struct loader *loader)
 enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why)
 {
     struct why fallback_why = {0};
-    struct loader loader = {.config = config, .file = path, .why = why != NULL ? why : &fallback_why};
+    struct loader loader = {.config = config, .file_name = path, .why = why != NULL ? why : &fallback_why};
     int status = yaml_parser_initialize(&loader.parser);
     assert(status == 1 && "out of memory");
     yaml_parser_set_input_string(&loader.parser, text.data, text.len);

@@ -85,7 +85,7 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     if (flag_awaiting_value != NULL) {
         /* Values are offered only for --output. */
         if (strcmp(flag_awaiting_value->name, "output") == 0)
-            buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
+            buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->supports_csv ? "csv\n" : "");
     } else if (words[typed_at][0] == '-') {
         offer_flags(&flags, words[typed_at], &out);
     } else if (typed_at == name_at) {

@@ -18,12 +18,12 @@
 static int set_output_format(struct ctl *ctl, const struct ctl_command *command)
 {
     const char *output = ctl->flags.output != NULL ? ctl->flags.output : "table";
-    ctl->is_csv = command->has_csv && strcmp(output, "csv") == 0;
+    ctl->is_csv = command->supports_csv && strcmp(output, "csv") == 0;
     ctl->is_ndjson = strcmp(output, "ndjson") == 0;
     ctl->is_json = ctl->is_ndjson || strcmp(output, "json") == 0;
     if (!ctl->is_csv && !ctl->is_json && strcmp(output, "table") != 0)
         return ctl_fail(CTL_USAGE, "--output must be table, json%s, not '%s'",
-                        command->has_csv ? ", ndjson or csv" : " or ndjson", output);
+                        command->supports_csv ? ", ndjson or csv" : " or ndjson", output);
     return CTL_OK;
 }
 
@@ -62,9 +62,9 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->client = client_access_connect(&ctl->access);
 
-    /* flags->node (--to) may give a node by its name, but the commands need its id. */
-    if (flags->node != NULL)
-        code = ctl_find_node(ctl, flags->node, &ctl->node);
+    /* flags->to_node (--to) may give a node by its name, but the commands need its id. */
+    if (flags->to_node != NULL)
+        code = ctl_find_node(ctl, flags->to_node, &ctl->to_node_id);
     return code == CTL_OK ? command->run(ctl) : code;
 }
 
@@ -100,43 +100,44 @@ int ctl_main(int argc, char **argv)
     struct ctl ctl = {
         .flags = {
             .timeout_ms = 30000, .connections = 4, .batch = 500, .min_lag = 1, .wait_ms = 300000, .watch_ms = 2000}};
-    struct ctl_flag_table table;
-    ctl_flags_fill(&table, &ctl.flags);
+    struct ctl_flag_table all_flags;
+    ctl_flags_fill(&all_flags, &ctl.flags);
 
     if (argc < 2) {
-        ctl_help_all(&table);
+        ctl_help_all(&all_flags);
         return CTL_USAGE;
     }
     if (is_help_flag(argv[1]))
-        return ctl_help_for(&table, argc - 2, argv + 2);
+        return ctl_help_for(&all_flags, argc - 2, argv + 2);
     if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "version") == 0)
         return printf("lethectl %s\n", LETHE_VERSION) > 0 ? CTL_OK : CTL_LOCAL_ERROR;
 
     /* The scripts for shell completion call this hidden command. */
     if (strcmp(argv[1], "__complete") == 0)
-        return ctl_complete(&table, argc - 2, argv + 2);
+        return ctl_complete(&all_flags, argc - 2, argv + 2);
 
     /* The flags that all commands accept may stand before the name of the command. */
-    int leading_words = ctl_flags_count_leading(&table, argc - 1, argv + 1);
-    int remaining_words = argc - 1 - leading_words;
-    char **remaining = argv + 1 + leading_words;
-    if (remaining_words == 0 || remaining[0][0] == '-')
+    int leading_count = ctl_flags_count_leading(&all_flags, argc - 1, argv + 1);
+    int remaining_count = argc - 1 - leading_count;
+    char **remaining = argv + 1 + leading_count;
+    if (remaining_count == 0 || remaining[0][0] == '-')
         return ctl_fail(CTL_USAGE, "no command given; see: lethectl help");
     if (strcmp(remaining[0], "help") == 0)
-        return ctl_help_for(&table, remaining_words - 1, remaining + 1);
+        return ctl_help_for(&all_flags, remaining_count - 1, remaining + 1);
 
-    int name_words = 0; /* the number of words in the name */
-    const struct ctl_command *command = ctl_find_command(remaining_words, remaining, &name_words);
-    if (command == NULL && remaining_words == 2 && is_help_flag(remaining[1])) /* as in `lethectl node --help` */
-        return ctl_help_for(&table, 1, remaining);
+    int name_word_count = 0;
+    const struct ctl_command *command = ctl_find_command(remaining_count, remaining, &name_word_count);
+    if (command == NULL && remaining_count == 2 && is_help_flag(remaining[1])) /* as in `lethectl node --help` */
+        return ctl_help_for(&all_flags, 1, remaining);
     if (command == NULL)
-        return ctl_unknown_command(remaining_words, remaining);
+        return ctl_unknown_command(remaining_count, remaining);
 
     /* The command gets all words except its name, including the flags that stood before the name. */
     char **words = alloc_array((size_t)argc, sizeof(*words));
-    memcpy(words, argv + 1, (size_t)leading_words * sizeof(*words));
-    memcpy(words + leading_words, remaining + name_words, (size_t)(remaining_words - name_words) * sizeof(*words));
-    int code = parse_and_run(&ctl, &table, command, leading_words + remaining_words - name_words, words);
+    memcpy(words, argv + 1, (size_t)leading_count * sizeof(*words));
+    memcpy(words + leading_count, remaining + name_word_count,
+           (size_t)(remaining_count - name_word_count) * sizeof(*words));
+    int code = parse_and_run(&ctl, &all_flags, command, leading_count + remaining_count - name_word_count, words);
 
     free(words);
     client_free(ctl.client);

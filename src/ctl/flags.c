@@ -120,7 +120,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("channel", 0, TEXT, &flags->channel, "TYPE/ID", "store all messages in this channel"),
         FLAG("connections", 'c', NUMBER, &flags->connections, "N", "parallel connections (default: 4)", .min = 1, .max = 64),
         FLAG("batch", 0, NUMBER, &flags->batch, "N", "messages per request (default: 500)", .min = 1, .max = 1024),
-        FLAG("to", 0, TEXT, &flags->node, "NODE", "id or name of the new leader (default: the most up-to-date node)"),
+        FLAG("to", 0, TEXT, &flags->to_node, "NODE", "id or name of the new leader (default: the most up-to-date node)"),
         FLAG("lagging", 0, SWITCH, &flags->is_lagging, NULL, "only replicas that are down, receive a copy, or lag by --min-lag"),
         FLAG("min-lag", 0, NUMBER, &flags->min_lag, "N", "with --lagging: log entries that count as lag (default: 1)", .min = 1),
         FLAG("wait", 0, OPTIONAL_TIME, &flags->wait_ms, "TIME", "stop waiting after TIME, while the job continues (default: no limit; --wait alone: 5m)", .min = 1, .max = DAY_MS, .is_given = &flags->has_wait),
@@ -140,7 +140,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("data-dir", 0, LIST, &flags->data_dirs, "DIR,...", "directories to search: the data directories of the nodes"),
         FLAG("no-wait", 0, SWITCH, &flags->is_no_wait, NULL, "start the job, and do not wait for its end"),
         FLAG("through-index", 0, NUMBER, &flags->through_index, "INDEX", "remove only entries up to this log index; needs --slot", .min = 1, .is_given = &flags->has_through_index),
-        FLAG("force-floor", 0, SWITCH, &flags->is_forced, NULL, "also remove newer records, with their jobs and certificates; a replica that missed their deletes then needs a full copy"),
+        FLAG("force-floor", 0, SWITCH, &flags->forces_floor, NULL, "also remove newer records, with their jobs and certificates; a replica that missed their deletes then needs a full copy"),
     };
     /* clang-format on */
     static_assert(sizeof(rows) <= sizeof(table->rows), "struct ctl_flag_table is too small");

@@ -44,10 +44,10 @@ static void append_summary(const struct ctl_command *command, struct buf *out)
 /* Appends the summaries of all commands, under the headings of their groups. */
 static void append_groups(struct buf *out)
 {
-    size_t group = 0;
+    size_t next_group = 0;
     for (size_t i = 0; i < ctl_commands_count; i++) {
-        if (group < ctl_groups_count && strcmp(ctl_groups[group].first, ctl_commands[i].name) == 0)
-            buf_printf(out, "\n%s:\n", ctl_groups[group++].title);
+        if (next_group < ctl_groups_count && strcmp(ctl_groups[next_group].first, ctl_commands[i].name) == 0)
+            buf_printf(out, "\n%s:\n", ctl_groups[next_group++].title);
         append_summary(&ctl_commands[i], out);
     }
 }
@@ -85,7 +85,7 @@ int ctl_unknown_command(int count, char **words)
 {
     /* Collect the first words of all commands, and the verbs that may follow words[0]. Spaces separate the words in
      * these lists. */
-    struct buf nouns = BUF_INIT, verbs = BUF_INIT, meant = BUF_INIT;
+    struct buf nouns = BUF_INIT, verbs = BUF_INIT, by_meaning = BUF_INIT;
     for (size_t i = 0; i < ctl_commands_count; i++) {
         const char *name = ctl_commands[i].name, *verb = verb_of(&ctl_commands[i], words[0]);
         buf_printf(&nouns, "%.*s ", (int)strcspn(name, " "), name);
@@ -98,7 +98,7 @@ int ctl_unknown_command(int count, char **words)
      * for ("read" for "get"). Each result is empty if there is no suggestion. */
     struct bytes nearest_noun = words_nearest(buf_string(&nouns), bytes_of_string(words[0]));
     struct bytes nearest_verb = count > 1 ? words_nearest(buf_string(&verbs), bytes_of_string(words[1])) : BYTES_NONE;
-    suggest_by_meaning(words[0], &meant);
+    suggest_by_meaning(words[0], &by_meaning);
 
     /* Give the most specific advice that applies. */
     if (nearest_verb.len > 0)
@@ -107,8 +107,8 @@ int ctl_unknown_command(int count, char **words)
     else if (verbs.len > 0)
         ctl_fail(CTL_USAGE, "'%s' must be followed by one of: %s; see: lethectl help %s", words[0], buf_string(&verbs),
                  words[0]);
-    else if (meant.len > 0)
-        ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean %s?", words[0], buf_string(&meant));
+    else if (by_meaning.len > 0)
+        ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean %s?", words[0], buf_string(&by_meaning));
     else if (nearest_noun.len > 0)
         ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean '%.*s'?", words[0], (int)nearest_noun.len,
                  (const char *)nearest_noun.data);
@@ -117,7 +117,7 @@ int ctl_unknown_command(int count, char **words)
 
     buf_done(&nouns);
     buf_done(&verbs);
-    buf_done(&meant);
+    buf_done(&by_meaning);
     return CTL_USAGE;
 }
 

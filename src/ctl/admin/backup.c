@@ -34,7 +34,7 @@
 #include <unistd.h>
 
 enum {
-    BREAKS_MAX = 5, /* how often the download of one slot may break off */
+    BROKEN_DOWNLOADS_MAX = 5, /* how often the download of one slot may break off */
     RETRY_PAUSE_MS = 250,
     CONNECT_TIMEOUT_MS = 1000,
     PROGRESS_DELAY_MS = 1000 /* progress is shown only after this time */
@@ -44,8 +44,8 @@ struct download {
     struct ctl *ctl;
     struct client *client; /* owned; has the given servers, and then the announced ones */
     size_t node_count;
-    const json_t *base;               /* borrowed; the manifest of the full backup. NULL: this is a full backup */
-    json_t *indexes;                  /* owned; the log index of each finished slot */
+    const json_t *base_manifest;      /* borrowed; the manifest of the full backup. NULL: this is a full backup */
+    json_t *log_indexes;              /* owned; the log index of each finished slot */
     const char *identity;             /* identity of the cluster; borrowed */
     struct file_output output;        /* used only with --file */
     struct backup_reader *reader;     /* owned; validates each frame before it is written */
@@ -53,9 +53,9 @@ struct download {
     struct client_line progress;
     uint64_t began_ms;
     uint32_t slot_count;
-    uint32_t failures[CLIENT_SERVERS_MAX]; /* failures by server; the server with the fewest is asked first */
-    struct why fault;                      /* why the last request for the current slot has failed */
-    int code;                              /* if not CTL_OK, a fatal error was printed, and the download ends */
+    uint32_t failure_counts[CLIENT_SERVERS_MAX]; /* failures by server; the server with the fewest is asked first */
+    struct why last_error;                       /* why the last request for the current slot has failed */
+    int fatal_code;                              /* if not CTL_OK, a fatal error was printed, and the download ends */
 };
 
 /* Returns whether a backup with this head was made by the cluster whose id in /v1/cluster is `identity`. Only the
@@ -92,55 +92,56 @@ static int write_frame(struct download *download, struct bytes frame)
 
 /* Called by the HTTP client for each piece of a slot's download. The reader collects the pieces into frames, and
  * each complete frame is written to the output. Returns true to get more data. Returns false to end the transfer,
- * after a damaged frame (download->fault) or a fatal error (download->code). */
+ * after a damaged frame (download->last_error) or a fatal error (download->fatal_code). */
 static bool on_data(struct bytes data, void *arg)
 {
     struct download *download = arg;
     struct backup_frame frame;
     backup_feed(download->reader, data);
 
-    while (download->code == CTL_OK && backup_next(download->reader, &frame, &download->fault) == OK) {
+    while (download->fatal_code == CTL_OK && backup_next(download->reader, &frame, &download->last_error) == OK) {
         if (frame.kind == BACKUP_NO_FRAME) /* the next frame is not complete yet */
             return true;
 
         /* Slots can come from different servers, so check for each slot that it is from the right cluster. The
          * reader has just stored the content of this BEGIN frame in state->head. */
         if (frame.kind == BACKUP_BEGIN && !is_of_cluster(&download->state->head, download->identity))
-            download->code = ctl_fail(CTL_REFUSED, "the servers belong to different clusters");
+            download->fatal_code = ctl_fail(CTL_REFUSED, "the servers belong to different clusters");
         else
-            download->code = write_frame(download, frame.encoded);
+            download->fatal_code = write_frame(download, frame.encoded);
 
         if (frame.kind == BACKUP_END) /* the slot is complete: keep its log index for the manifest */
-            json_array_append_new(download->indexes, jtree_u64(download->state->head.index));
+            json_array_append_new(download->log_indexes, jtree_u64(download->state->head.index));
         show_progress(download);
     }
     return false;
 }
 
-/* Records a server's error reply in download->fault. A status below 500 blames the request, so asking another server
+/* Records a server's error reply in download->last_error. A status below 500 blames the request, so asking another server
  * would not help: it ends the whole download. */
 static void handle_error_reply(struct download *download, const struct client_reply *reply)
 {
     struct buf problem = BUF_INIT;
     client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
-    why_set(&download->fault, ERR_IO, "%s", buf_string(&problem));
-    why_wrap(&download->fault, "%s", reply->server);
+    why_set(&download->last_error, ERR_IO, "%s", buf_string(&problem));
+    why_wrap(&download->last_error, "%s", reply->server);
     buf_done(&problem);
 
     if (reply->status < 500)
-        download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text); /* not shown after a success */
+        download->fatal_code = ctl_fail(CTL_REFUSED, "%s", download->last_error.text); /* not shown after a success */
 }
 
 /* Asks one server for the current slot, which is the first that is not complete. on_data writes what arrives.
- * Returns whether the slot is complete afterwards; if not, download->fault says why. *ret_is_refused is set to
+ * Returns whether the slot is complete afterwards; if not, download->last_error says why. *ret_is_error_reply is set to
  * whether the server has replied with an error. */
-static bool fetch_from(struct download *download, size_t server, bool *ret_is_refused)
+static bool fetch_slot_from(struct download *download, size_t server, bool *ret_is_error_reply)
 {
     uint32_t slot = download->state->slots_done;
     char path[96];
     int len = snprintf(path, sizeof(path), "/v1/admin/backup?slot=%u", slot);
-    if (download->base != NULL)
-        snprintf(path + len, sizeof(path) - (size_t)len, "&since_index=%" PRIu64, manifest_index(download->base, slot));
+    if (download->base_manifest != NULL)
+        snprintf(path + len, sizeof(path) - (size_t)len, "&since_index=%" PRIu64,
+                 manifest_log_index(download->base_manifest, slot));
 
     const struct client_request request = {.method = CLIENT_GET,
                                            .path = path,
@@ -157,26 +158,26 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
 
     /* Set a default reason for failure, for a reply that is valid HTTP but ends before the slot does. client_call
      * and on_data overwrite it if they meet an error. It is ignored if the slot arrives completely. */
-    why_set(&download->fault, ERR_IO, "the reply is incomplete");
-    enum err err = client_call(download->client, &request, &reply, &download->fault);
+    why_set(&download->last_error, ERR_IO, "the reply is incomplete");
+    enum err err = client_call(download->client, &request, &reply, &download->last_error);
 
-    bool is_done = download->state->slots_done > slot; /* the reader counts the slot at its END frame */
-    bool is_refused = err == OK && reply.status >= 300;
-    if (is_refused)
+    bool is_slot_complete = download->state->slots_done > slot; /* the reader counts the slot at its END frame */
+    bool is_error_reply = err == OK && reply.status >= 300;
+    if (is_error_reply)
         handle_error_reply(download, &reply);
     else if (err == OK) /* in case the slot is incomplete, name the server, as client_call's errors do */
-        why_wrap(&download->fault, "%s", reply.server);
+        why_wrap(&download->last_error, "%s", reply.server);
 
     /* Count a failed connection or a broken stream, so that other servers are asked first from now on. An error reply
      * does not count: it costs no time, and may only mean that the node does not hold this slot. */
-    if (!is_done && !is_refused)
-        download->failures[server]++;
+    if (!is_slot_complete && !is_error_reply)
+        download->failure_counts[server]++;
 
     /* A broken stream can leave half a frame in the reader. Drop it before the next request. */
     backup_discard_input(download->reader);
     client_reply_done(&reply);
-    *ret_is_refused = is_refused;
-    return is_done;
+    *ret_is_error_reply = is_error_reply;
+    return is_slot_complete;
 }
 
 /* Asks one server for the current slot, and returns whether the slot is complete afterwards. A given server is asked
@@ -184,12 +185,12 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
  * which may hold the slot. */
 static bool fetch_with_retries(struct download *download, size_t server, uint64_t deadline_ms)
 {
-    bool is_given = server < download->ctl->access.servers.count, is_refused = false;
-    size_t tries_left = is_given ? 2 * download->node_count : 1;
-    while (!fetch_from(download, server, &is_refused)) {
-        if (!is_refused || tries_left <= 1)
+    bool is_given_server = server < download->ctl->access.servers.count, is_error_reply = false;
+    size_t tries_left = is_given_server ? 2 * download->node_count : 1;
+    while (!fetch_slot_from(download, server, &is_error_reply)) {
+        if (!is_error_reply || tries_left <= 1)
             return false;
-        if (download->code != CTL_OK || clock_mono_ms() >= deadline_ms)
+        if (download->fatal_code != CTL_OK || clock_mono_ms() >= deadline_ms)
             return false;
         tries_left--;
     }
@@ -200,12 +201,12 @@ static bool fetch_with_retries(struct download *download, size_t server, uint64_
  * Ties are broken differently for each slot, to spread the load. */
 static size_t next_server(const struct download *download, const bool *was_asked)
 {
-    size_t count = client_servers_count(download->client), best = count;
-    for (size_t i = 0; i < count; i++) {
-        size_t server = (download->state->slots_done + i) % count;
+    size_t server_count = client_servers_count(download->client), best = server_count;
+    for (size_t i = 0; i < server_count; i++) {
+        size_t server = (download->state->slots_done + i) % server_count;
         if (was_asked[server])
             continue;
-        if (best == count || download->failures[server] < download->failures[best])
+        if (best == server_count || download->failure_counts[server] < download->failure_counts[best])
             best = server;
     }
     return best;
@@ -213,43 +214,44 @@ static size_t next_server(const struct download *download, const bool *was_asked
 
 /* Downloads the next slot. Not every node holds it, and some may be down, so the servers are asked in rounds, each
  * once per round, until one has sent the whole slot. Gives up at the end of a round if no data has arrived for
- * --timeout, or if BREAKS_MAX downloads have broken off. */
-static int fetch_slot(struct download *download)
+ * --timeout, or if BROKEN_DOWNLOADS_MAX downloads have broken off. */
+static int fetch_next_slot(struct download *download)
 {
     uint32_t slot = download->state->slots_done, broken_downloads = 0;
     size_t server_count = client_servers_count(download->client);
     uint64_t deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
-    struct buf faults = BUF_INIT; /* for the error message: why each server of this round has failed */
-    bool is_done = false, was_asked[CLIENT_SERVERS_MAX] = {false};
+    struct buf round_errors = BUF_INIT; /* for the error message: why each server of this round has failed */
+    bool is_slot_complete = false, was_asked[CLIENT_SERVERS_MAX] = {false};
 
-    while (!is_done && download->code == CTL_OK) {
+    while (!is_slot_complete && download->fatal_code == CTL_OK) {
         size_t server = next_server(download, was_asked);
         uint64_t bytes_before = download->state->bytes;
 
         /* Ask the next server of this round. If none is left, begin a new round after a pause, or give up. */
         if (server < server_count) {
             was_asked[server] = true;
-            is_done = fetch_with_retries(download, server, deadline_ms);
-            buf_printf(&faults, "\n  %s", download->fault.text); /* not shown after a success */
-        } else if (clock_mono_ms() < deadline_ms && broken_downloads < BREAKS_MAX) {
+            is_slot_complete = fetch_with_retries(download, server, deadline_ms);
+            buf_printf(&round_errors, "\n  %s", download->last_error.text); /* not shown after a success */
+        } else if (clock_mono_ms() < deadline_ms && broken_downloads < BROKEN_DOWNLOADS_MAX) {
             memset(was_asked, 0, sizeof(was_asked));
-            buf_clear(&faults);
+            buf_clear(&round_errors);
             ctl_sleep_ms(RETRY_PAUSE_MS);
         } else {
             client_line_end(&download->progress);
-            download->code = ctl_fail(CTL_UNREACHABLE, "no node has sent slot %u:%s", slot, buf_string(&faults));
+            download->fatal_code =
+                ctl_fail(CTL_UNREACHABLE, "no node has sent slot %u:%s", slot, buf_string(&round_errors));
         }
 
         /* A server has sent a part of the slot, and then stopped. --timeout limits only the time without data, so it
          * starts again. Count these cases, or a stream that always breaks would be retried for ever. */
-        bool has_broken_off = !is_done && download->state->bytes > bytes_before;
+        bool has_broken_off = !is_slot_complete && download->state->bytes > bytes_before;
         if (has_broken_off) {
             broken_downloads++;
             deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
         }
     }
-    buf_done(&faults);
-    return download->code;
+    buf_done(&round_errors);
+    return download->fatal_code;
 }
 
 static bool is_regular_file(const char *path)
@@ -292,7 +294,7 @@ static int check_may_replace(const struct download *download, const char *path, 
         return code;
 
     bool is_of_this_cluster = is_of_cluster(&head, download->identity);
-    if (is_of_this_cluster && head.is_differential == (download->base != NULL))
+    if (is_of_this_cluster && head.is_differential == (download->base_manifest != NULL))
         return CTL_OK;
     return ctl_fail(CTL_REFUSED, "'%s' is a %s backup of %s cluster, and a restore may need it: name another file",
                     path, backup_kind(&head), is_of_this_cluster ? "this" : "another");
@@ -302,15 +304,15 @@ static int check_may_replace(const struct download *download, const char *path, 
  * time of the backup that was at path when this run began. */
 static int check_no_newer_backup(const struct download *download, const char *path, uint64_t old_backup_ms)
 {
-    uint64_t known_ms;
-    int code = check_may_replace(download, path, &known_ms);
+    uint64_t present_backup_ms;
+    int code = check_may_replace(download, path, &present_backup_ms);
     if (code != CTL_OK)
         return code;
 
     /* If the time in the file is unchanged, it is still the file from before this run. That one is older, and may be
      * replaced, even if a wrong clock has dated it in the future. */
-    bool is_from_other_run = known_ms != old_backup_ms;
-    if (is_from_other_run && known_ms > download->state->began_ms)
+    bool is_from_other_run = present_backup_ms != old_backup_ms;
+    if (is_from_other_run && present_backup_ms > download->state->began_ms)
         return ctl_fail(CTL_REFUSED, "another run has written a newer backup to '%s' meanwhile, and that one stays",
                         path);
     return CTL_OK;
@@ -333,7 +335,7 @@ static int fetch_all(struct download *download)
     int code = CTL_OK;
     client_line_start(&download->progress, download->ctl->flags.is_quiet);
     while (code == CTL_OK && !backup_is_complete(download->reader))
-        code = fetch_slot(download);
+        code = fetch_next_slot(download);
     client_line_end(&download->progress);
     return code;
 }
@@ -370,7 +372,7 @@ static int fetch_and_write(struct download *download)
     if (code != CTL_OK)
         return code;
 
-    json_t *manifest = manifest_new(download->state, download->indexes);
+    json_t *manifest = manifest_new(download->state, download->log_indexes);
 
     /* The file at --manifest may now be the new backup, if --file names it in another way, such as "b" and "./b". */
     code = check_manifest_replaces_no_backup(flags->manifest);
@@ -379,8 +381,9 @@ static int fetch_and_write(struct download *download)
 
     /* The summary is printed to stdout, so omit it if the backup or the manifest may have gone there. Only a regular
      * file rules that out: the path could be /dev/stdout. */
-    bool has_summary = is_regular_file(flags->file) && (flags->manifest == NULL || is_regular_file(flags->manifest));
-    if (code == CTL_OK && has_summary && !flags->is_quiet)
+    bool is_stdout_unused =
+        is_regular_file(flags->file) && (flags->manifest == NULL || is_regular_file(flags->manifest));
+    if (code == CTL_OK && is_stdout_unused && !flags->is_quiet)
         code = manifest_show(download->ctl, manifest);
     json_decref(manifest);
     return code;
@@ -416,7 +419,7 @@ static void create_client(struct download *download, const json_t *nodes)
             continue;
 
         /* Use HTTPS for this node if the user has chosen it for the first given server. */
-        server.is_tls = strncmp(servers.items[0], "https:", 6) == 0;
+        server.is_tls = strncmp(servers.items[0], "https:", strlen("https:")) == 0;
         client_url_print_server(&server, url);
         add_server(&servers, url);
     }
@@ -424,7 +427,7 @@ static void create_client(struct download *download, const json_t *nodes)
     /* The given servers are to be asked first. next_server prefers the servers with the fewest failures, so pretend
      * that each announced address has failed once. */
     for (size_t i = given_count; i < servers.count; i++)
-        download->failures[i] = 1;
+        download->failure_counts[i] = 1;
 
     download->node_count = json_array_size(nodes); /* limits the tries of fetch_with_retries */
     download->client = client_access_connect_to(access, &servers, CONNECT_TIMEOUT_MS);
@@ -469,7 +472,7 @@ static void record_if_in_regular_file(const struct download *download)
 {
     const struct ctl_flags *flags = &download->ctl->flags;
     if (is_regular_file(flags->file))
-        record_backup(download->client, download->identity, /* is_full */ download->base == NULL,
+        record_backup(download->client, download->identity, /* is_full */ download->base_manifest == NULL,
                       /* failure_code */ CTL_OK);
     else if (!flags->is_quiet)
         ctl_notice("when this backup is saved, tell the cluster with 'lethectl backup record'");
@@ -492,7 +495,7 @@ static int check_flags(const struct ctl_flags *flags)
 /* Makes the backup. `base` is the manifest of --base, or NULL, and `cluster` is the reply to /v1/cluster. */
 static int run_download(struct ctl *ctl, const json_t *base, const json_t *cluster)
 {
-    struct download download = {.ctl = ctl, .base = base, .began_ms = clock_mono_ms()};
+    struct download download = {.ctl = ctl, .base_manifest = base, .began_ms = clock_mono_ms()};
     download.identity = jtree_get_text(cluster, "cluster_id", "");
     download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1); /* a divisor, so never 0 */
 
@@ -502,7 +505,7 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
                         ctl->flags.base);
 
     create_client(&download, json_object_get(cluster, "nodes"));
-    download.indexes = json_array();
+    download.log_indexes = json_array();
     download.reader = backup_reader_new();
     download.state = backup_reader_state(download.reader);
 
@@ -511,7 +514,7 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
         record_if_in_regular_file(&download);
 
     backup_reader_free(download.reader);
-    json_decref(download.indexes);
+    json_decref(download.log_indexes);
     client_free(download.client);
     return code;
 }
@@ -541,7 +544,7 @@ int ctl_run_backup_record(struct ctl *ctl)
     int code = manifest_read(ctl->words[0], &manifest);
     if (code == CTL_OK)
         code = record_backup(ctl->client, jtree_get_text(manifest, "cluster_id", ""), manifest_is_full(manifest),
-                             CTL_REFUSED);
+                             /* failure_code */ CTL_REFUSED);
     json_decref(manifest);
     return code;
 }

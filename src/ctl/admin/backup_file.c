@@ -76,7 +76,7 @@ int manifest_write(const json_t *manifest, const char *path)
     return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 }
 
-uint64_t manifest_index(const json_t *manifest, uint32_t slot)
+uint64_t manifest_log_index(const json_t *manifest, uint32_t slot)
 {
     return (uint64_t)json_integer_value(json_array_get(json_object_get(manifest, "log_indexes"), slot));
 }

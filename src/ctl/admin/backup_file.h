@@ -27,6 +27,6 @@ int manifest_read(const char *path, json_t **ret);
 int manifest_read_full(const char *path, json_t **ret); /* the same, but refuses a differential backup */
 
 /* Returns the log index of a slot in the backup. */
-uint64_t manifest_index(const json_t *manifest, uint32_t slot);
+uint64_t manifest_log_index(const json_t *manifest, uint32_t slot);
 
 #endif

@@ -58,9 +58,9 @@ int ctl_run_leader_transfer(struct ctl *ctl)
     json_t *root = NULL;
     buf_printf(&path, "/v1/admin/slots/%" PRIu64 ":transfer-leader", slot);
 
-    /* ctl->node is the id of the node that --to names, or 0 without that flag. Then NULL leaves "to" out of the
+    /* ctl->to_node_id is the id of the node that --to names, or 0 without that flag. Then NULL leaves "to" out of the
      * body, and the server chooses the new leader. */
-    json_t *body = JTREE_OBJECT({"to", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
+    json_t *body = JTREE_OBJECT({"to", ctl->to_node_id != 0 ? jtree_u64(ctl->to_node_id) : NULL});
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, /* ret_location */ NULL, &root);
 
     if (code == CTL_OK && ctl->is_json) {
@@ -69,7 +69,7 @@ int ctl_run_leader_transfer(struct ctl *ctl)
         /* The transfer has succeeded, but the node that answered may not know the new leader yet (0). Then name the
          * node from --to, if there is one. */
         uint64_t leader = jtree_get_u64(root, "leader", 0);
-        leader = leader == 0 ? ctl->node : leader;
+        leader = leader == 0 ? ctl->to_node_id : leader;
         buf_printf(&out, "slot %" PRIu64 ": ", slot);
         if (leader != 0)
             buf_printf(&out, "node %" PRIu64 " leads\n", leader);

@@ -37,31 +37,31 @@ static uint64_t count_removed(const json_t *item)
 /* Prints the totals of a compaction in one line. `items` has the result of each replica. */
 static int show_compacted_totals(const json_t *items)
 {
-    struct map *nodes = map_new(); /* the keys are the nodes that have removed entries */
-    struct buf skipped = BUF_INIT, out = BUF_INIT;
-    uint64_t entries = 0;
+    struct map *compacted_nodes = map_new(); /* the keys are the nodes that have removed entries */
+    struct buf skip_reasons = BUF_INIT, out = BUF_INIT;
+    uint64_t removed_entries = 0;
 
     JTREE_EACH (item, items) {
         uint64_t node = jtree_get_u64(item, "node", 0);
         const char *reason = jtree_get_text(item, "skipped_reason", NULL);
-        entries += count_removed(item);
+        removed_entries += count_removed(item);
         if (count_removed(item) > 0)
-            map_put_u64(nodes, node, nodes); /* the map is a set: any value but NULL will do */
+            map_put_u64(compacted_nodes, node, compacted_nodes); /* the map is a set: any value but NULL will do */
 
         /* Tell the user why a node has skipped a log, unless there was simply nothing to remove. */
         if (reason != NULL && strcmp(reason, "nothing_to_do") != 0)
-            ctl_append_node_reason(node, reason, &skipped);
+            ctl_append_node_reason(node, reason, &skip_reasons);
     }
 
-    buf_printf(&out, "removed %s from the Raft logs", client_plural(entries, "entry").text);
-    if (entries > 0)
-        buf_printf(&out, " of %s", client_plural(map_count(nodes), "node").text);
-    if (skipped.len > 0)
-        buf_printf(&out, "; skipped logs of %s", buf_string(&skipped));
+    buf_printf(&out, "removed %s from the Raft logs", client_plural(removed_entries, "entry").text);
+    if (removed_entries > 0)
+        buf_printf(&out, " of %s", client_plural(map_count(compacted_nodes), "node").text);
+    if (skip_reasons.len > 0)
+        buf_printf(&out, "; skipped logs of %s", buf_string(&skip_reasons));
     buf_append_string(&out, "\n");
 
-    map_free(nodes, NULL);
-    buf_done(&skipped);
+    map_free(compacted_nodes, NULL);
+    buf_done(&skip_reasons);
     return ctl_write_and_free(&out);
 }
 
@@ -185,7 +185,7 @@ int ctl_run_delete_log_collect(struct ctl *ctl)
     const struct ctl_flags *flags = &ctl->flags;
     int code = check_slot_or_all(ctl);
 
-    if (code == CTL_OK && flags->is_forced)
+    if (code == CTL_OK && flags->forces_floor)
         code = ctl_confirm(ctl,
                            "This deletes records of the delete log regardless of their age. A "
                            "replica that is down and misses\nsome of them needs a full copy when it "
@@ -193,7 +193,7 @@ int ctl_run_delete_log_collect(struct ctl *ctl)
                            "Delete them?");
 
     if (code == CTL_OK) {
-        json_t *body = JTREE_OBJECT({"force_floor", json_boolean(flags->is_forced)},
+        json_t *body = JTREE_OBJECT({"force_floor", json_boolean(flags->forces_floor)},
                                     {"slot", flags->has_slot ? jtree_u64(flags->slot) : NULL});
         code = post_and_show(ctl, "/v1/admin/delete-log:collect", body, show_collected);
     }

@@ -42,7 +42,7 @@ static bool has_host_and_port(const char *text)
 }
 
 /* Parses "[NAME@]HOST:PORT", the name and the address of a new node. Prints an error if it is not valid. */
-static int parse_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address)
+static int parse_name_and_address(const char *text, char ret_name[NAME_SIZE], const char **ret_address)
 {
     struct why why = {0};
     if (!has_host_and_port(text) || strlen(text) > ADDRESS_MAX_BYTES)
@@ -124,19 +124,19 @@ static void append_fault_tolerance(const json_t *placement, struct buf *out)
 
     /* Surviving n losses takes 2n + 1 replicas. Suggest the number that survives one more loss than now, if all
      * replicas are up, and each could have a node of its own. */
-    uint64_t next_replicas = 2 * (tolerated_losses + 1) + 1;
-    if (fewest_up == replicas && next_replicas <= MIN(count_nodes_in_use(placement), REPLICAS_MAX))
+    uint64_t suggested_replicas = 2 * (tolerated_losses + 1) + 1;
+    if (fewest_up == replicas && suggested_replicas <= MIN(count_nodes_in_use(placement), REPLICAS_MAX))
         buf_printf(out, "; to survive %" PRIu64 ", run 'lethectl replica set-count %" PRIu64 "'", tolerated_losses + 1,
-                   next_replicas);
+                   suggested_replicas);
     buf_append_string(out, "\n");
 }
 
 /* Appends a placement or a plan: the number of slots of each node, the moves, and how many nodes may fail. */
-static void append_placement(const json_t *root, struct buf *out)
+static void append_placement(const json_t *placement, struct buf *out)
 {
     static const char *const headings[] = {">NODE", "NAME", "STATE", "ZONE", ">SLOTS BEFORE", ">AFTER"};
-    const json_t *nodes = json_object_get(root, "nodes");
-    size_t moves = json_array_size(json_object_get(root, "moves"));
+    const json_t *nodes = json_object_get(placement, "nodes");
+    size_t move_count = json_array_size(json_object_get(placement, "moves"));
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
 
     JTREE_EACH (node, nodes) {
@@ -150,12 +150,12 @@ static void append_placement(const json_t *root, struct buf *out)
     client_table_print(table, out);
     client_table_free(table);
 
-    if (moves > 0)
-        buf_printf(out, "%s to move\n", client_plural(moves, "slot").text);
+    if (move_count > 0)
+        buf_printf(out, "%s to move\n", client_plural(move_count, "slot").text);
     else
         buf_append_string(out, "no slots to move\n");
-    append_moves(json_object_get(root, "moves"), out);
-    append_fault_tolerance(root, out);
+    append_moves(json_object_get(placement, "moves"), out);
+    append_fault_tolerance(placement, out);
 }
 
 static int show_placement(struct ctl *ctl, const json_t *root)
@@ -207,7 +207,7 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
 {
     json_t *job = NULL;
     struct buf out = BUF_INIT;
-    size_t moves = json_array_size(json_object_get(plan, "moves"));
+    size_t move_count = json_array_size(json_object_get(plan, "moves"));
     int code = CTL_OK;
 
     if (job_path->len > 0)
@@ -217,7 +217,7 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
         code = ctl_write_tree(ctl, job != NULL ? job : plan, /* list */ NULL);
     } else if (code == CTL_OK) {
         uint64_t started_ms = jtree_get_u64(job, "started_at", 0); /* 0 if there was no job */
-        buf_printf(&out, "done: %s moved", client_plural(moves, "slot").text);
+        buf_printf(&out, "done: %s moved", client_plural(move_count, "slot").text);
         if (jtree_get_u64(job, "ended_at", 0) >= started_ms && started_ms != 0) {
             buf_append_string(&out, " in ");
             ctl_append_duration(jtree_get_u64(job, "ended_at", 0) - started_ms, &out);
@@ -262,7 +262,7 @@ static int preview_and_confirm(struct ctl *ctl, struct change *change)
 /* Carries out a change of the cluster in three steps: shows the plan and asks for confirmation, requests the change,
  * and waits for its job. --yes skips the first step, and --no-wait the last. --dry-run only shows the plan. Frees
  * change->path and change->body. */
-static int run_change(struct ctl *ctl, struct change *change)
+static int run_and_free_change(struct ctl *ctl, struct change *change)
 {
     json_t *plan = NULL;
     struct buf job_path = BUF_INIT;
@@ -283,31 +283,31 @@ static int run_change(struct ctl *ctl, struct change *change)
     return code;
 }
 
-/* Adds the node `member`, which is "[NAME@]HOST:PORT". `replaces` is the id of the node that it replaces, or 0. */
-static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
+/* Adds the node `member`, which is "[NAME@]HOST:PORT". `replaced_id` is the id of the node that it replaces, or 0. */
+static int add_node(struct ctl *ctl, uint64_t replaced_id, const char *member)
 {
     char name[NAME_SIZE];
     const char *address = NULL;
-    int code = parse_member(member, name, &address);
+    int code = parse_name_and_address(member, name, &address);
     if (code != CTL_OK)
         return code;
 
     struct change change = {
         .method = CLIENT_POST,
         .path = BUF_INIT,
-        .warning = replaces != 0 ? "The old node is removed permanently: its id and its data cannot be used again."
-                                 : "The new node receives copies of its share of the slots.",
-        .question = replaces != 0 ? "Replace the node?" : "Add the node?"};
+        .warning = replaced_id != 0 ? "The old node is removed permanently: its id and its data cannot be used again."
+                                    : "The new node receives copies of its share of the slots.",
+        .question = replaced_id != 0 ? "Replace the node?" : "Add the node?"};
     buf_append_string(&change.path, "/v1/admin/nodes");
     change.body = JTREE_OBJECT({"name", jtree_text(name)}, {"address", jtree_text(address)},
                                {"zone", ctl->flags.zone != NULL ? jtree_text(ctl->flags.zone) : NULL},
-                               {"replaces", replaces != 0 ? jtree_u64(replaces) : NULL});
-    return run_change(ctl, &change);
+                               {"replaces", replaced_id != 0 ? jtree_u64(replaced_id) : NULL});
+    return run_and_free_change(ctl, &change);
 }
 
 int ctl_run_node_add(struct ctl *ctl)
 {
-    return add_node(ctl, /* replaces */ 0, ctl->words[0]);
+    return add_node(ctl, /* replaced_id */ 0, ctl->words[0]);
 }
 
 /* Prints what is left to do after a node has been removed. */
@@ -346,7 +346,7 @@ static int change_node(struct ctl *ctl, const char *verb, const char *warning, c
         change.body = json_object();
         buf_printf(&change.path, ":%s", verb);
     }
-    return run_change(ctl, &change);
+    return run_and_free_change(ctl, &change);
 }
 
 int ctl_run_node_drain(struct ctl *ctl)
@@ -385,7 +385,7 @@ int ctl_run_replica_set_count(struct ctl *ctl)
                             .warning = "Nodes receive copies of slots, or remove theirs.",
                             .question = "Change the number of replicas?"};
     buf_append_string(&change.path, "/v1/admin/placement");
-    int code = run_change(ctl, &change);
+    int code = run_and_free_change(ctl, &change);
 
     /* Remind the operator of two files that still have the old number: the configuration, and the file of keys.
      *
@@ -451,7 +451,7 @@ static int print_balance_table(const json_t *root)
 {
     static const char *const headings[] = {">SLOT", ">FROM", ">TO", "RESULT"};
     const json_t *moves = json_object_get(root, "moves");
-    bool is_plan = jtree_get_bool(root, "dry_run", false);
+    bool is_dry_run = jtree_get_bool(root, "dry_run", false);
 
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (move, moves) {
@@ -460,7 +460,7 @@ static int print_balance_table(const json_t *root)
         ctl_add_u64(table, move, "slot");
         ctl_add_u64(table, move, "from");
         ctl_add_u64(table, move, "to");
-        client_table_addf(table, "%s", is_plan ? "planned" : result);
+        client_table_addf(table, "%s", is_dry_run ? "planned" : result);
     }
 
     struct buf out = BUF_INIT;
@@ -477,13 +477,13 @@ static int print_balance_table(const json_t *root)
 /* Prints the server's reply as JSON or as a table. Returns CTL_REFUSED if a move has failed. */
 static int show_balance(struct ctl *ctl, const json_t *root)
 {
-    size_t failed = 0;
+    size_t failed_count = 0;
     JTREE_EACH (move, json_object_get(root, "moves"))
-        failed += !jtree_get_bool(move, "done", true); /* absent in a dry run */
+        failed_count += !jtree_get_bool(move, "done", true); /* absent in a dry run */
 
     int code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : print_balance_table(root);
-    if (code == CTL_OK && failed > 0)
-        return ctl_fail(CTL_REFUSED, "%s failed", client_plural(failed, "move").text);
+    if (code == CTL_OK && failed_count > 0)
+        return ctl_fail(CTL_REFUSED, "%s failed", client_plural(failed_count, "move").text);
     return code;
 }
 

@@ -86,13 +86,13 @@ int ctl_code_of_status(int status)
 /* Prints the errors of all servers that were tried, one per line. If the reply lists none, prints `why`. */
 static void print_server_errors(struct client_reply *reply, const struct why *why)
 {
-    const char *at = buf_string(&reply->faults);
-    if (*at == '\0')
+    const char *line = buf_string(&reply->faults);
+    if (*line == '\0')
         ctl_notice("%s", why->text);
-    while (*at != '\0') {
-        size_t len = strcspn(at, "\n");
-        ctl_notice("%.*s", (int)len, at);
-        at += len + (at[len] == '\n');
+    while (*line != '\0') {
+        size_t len = strcspn(line, "\n");
+        ctl_notice("%.*s", (int)len, line);
+        line += len + (line[len] == '\n');
     }
 }
 
@@ -109,7 +109,7 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     } else if (code != CTL_OK) {
         struct buf problem = BUF_INIT, text = BUF_INIT;
         client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
-        ctl_append_explained(buf_string(&problem), &text);
+        ctl_append_with_plain_reasons(buf_string(&problem), &text);
         ctl_fail(code, "%s", buf_string(&text)); /* only prints */
         buf_done(&problem);
         buf_done(&text);
@@ -286,9 +286,9 @@ int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list)
 }
 
 /* Writes one page of a CSV list to stdout. The server begins every page with a heading line, but the output needs it
- * only once, so it is dropped unless is_first. Returns the number of data rows. *ret_code gets the exit code of the
+ * only once, so it is dropped unless is_first_page. Returns the number of data rows. *ret_code gets the exit code of the
  * write. */
-static uint64_t write_csv_page(struct bytes page, bool is_first, int *ret_code)
+static uint64_t write_csv_page(struct bytes page, bool is_first_page, int *ret_code)
 {
     uint64_t lines = 0;
     bool is_quoted = false; /* a quoted field of CSV may have line breaks */
@@ -300,7 +300,7 @@ static uint64_t write_csv_page(struct bytes page, bool is_first, int *ret_code)
 
     const uint8_t *heading_end = memchr(page.data, '\n', page.len);
     size_t heading_len = heading_end != NULL ? (size_t)(heading_end - page.data) + 1 : 0;
-    size_t skipped_len = is_first ? 0 : heading_len;
+    size_t skipped_len = is_first_page ? 0 : heading_len;
     *ret_code = ctl_write(bytes_of(page.data + skipped_len, page.len - skipped_len));
     return heading_len > 0 ? lines - 1 : lines;
 }
@@ -318,14 +318,14 @@ static const char *make_page_path(const char *path, uint64_t items_left, const c
 }
 
 int ctl_each_list_item(struct ctl *ctl, const char *path, const char *list, uint64_t limit,
-                       int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more)
+                       int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_has_more_items)
 {
     struct buf page_path_buf = BUF_INIT, cursor = BUF_INIT;
     uint64_t items_left = limit;
     int code = CTL_OK;
-    bool more = true;
+    bool has_more_items = true;
 
-    while (code == CTL_OK && more && items_left > 0) {
+    while (code == CTL_OK && has_more_items && items_left > 0) {
         json_t *root = NULL; /* stays NULL after an error, and then reads as an empty last page */
         code = ctl_get(ctl, make_page_path(path, items_left, buf_string(&cursor), &page_path_buf), &root);
         JTREE_EACH (item, json_object_get(root, list)) {
@@ -337,14 +337,14 @@ int ctl_each_list_item(struct ctl *ctl, const char *path, const char *list, uint
 
         buf_clear(&cursor);
         buf_append_string(&cursor, jtree_get_text(root, "next_cursor", ""));
-        more = jtree_get_bool(root, "more", false) && cursor.len > 0;
+        has_more_items = jtree_get_bool(root, "more", false) && cursor.len > 0;
         json_decref(root);
     }
 
     buf_done(&page_path_buf);
     buf_done(&cursor);
-    if (ret_more != NULL)
-        *ret_more = more;
+    if (ret_has_more_items != NULL)
+        *ret_has_more_items = has_more_items;
     return code;
 }
 
@@ -354,11 +354,11 @@ static int write_csv(struct ctl *ctl, const char *path, uint64_t items_left)
     struct buf page_path_buf = BUF_INIT;
     struct client_reply reply;
     int code = CTL_OK;
-    bool is_first = true;
+    bool is_first_page = true;
     client_reply_init(&reply);
 
     /* reply.next has the cursor of the next page, and is empty after the last one. */
-    while (code == CTL_OK && items_left > 0 && (is_first || reply.next.len > 0)) {
+    while (code == CTL_OK && items_left > 0 && (is_first_page || reply.next.len > 0)) {
         const struct client_request request = {
             .method = CLIENT_GET,
             .path = make_page_path(path, items_left, buf_string(&reply.next), &page_path_buf),
@@ -366,10 +366,10 @@ static int write_csv(struct ctl *ctl, const char *path, uint64_t items_left)
             .may_repeat = true};
         code = ctl_call(ctl, &request, &reply);
         if (code == CTL_OK) {
-            uint64_t count = write_csv_page(buf_bytes(&reply.body), is_first, &code);
-            items_left -= MIN(count, items_left);
+            uint64_t row_count = write_csv_page(buf_bytes(&reply.body), is_first_page, &code);
+            items_left -= MIN(row_count, items_left);
         }
-        is_first = false;
+        is_first_page = false;
     }
 
     client_reply_done(&reply);

@@ -25,7 +25,7 @@ struct ctl_flags {
     const char *ca_file;
     uint64_t timeout_ms;
     bool is_help, is_insecure, is_quiet, is_yes, is_dry_run, is_all, is_raw, is_wide, is_clamped, is_ready;
-    bool is_lagging, is_erasing, is_purged, is_no_wait, is_forced, is_blocking, is_forgetting;
+    bool is_lagging, is_erasing, is_purged, is_no_wait, forces_floor, is_blocking, is_forgetting;
     uint64_t limit, from_seq, to_seq, after_seq, keep, slot;
     uint64_t expected_last_seq, connections, batch, through_index;
     uint64_t min_lag, wait_ms, watch_ms, count, channel_type;
@@ -38,7 +38,7 @@ struct ctl_flags {
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
     bool is_verbose;
-    const char *node; /* the value of --to: a node's name or id */
+    const char *to_node; /* the value of --to: a node's name or id */
     const char *state, *cursor, *slots;
     const char *ttl, *max_age, *max_idle;
     uint64_t max_messages, max_bytes;
@@ -54,8 +54,8 @@ struct ctl {
     struct client *client;            /* owned */
     const char *words[CTL_WORDS_MAX]; /* the arguments: the command line without the command's name and flags */
     size_t words_count;
-    uint64_t node; /* the id of flags.node; 0: not given */
-    bool is_json;  /* -o json or -o ndjson */
+    uint64_t to_node_id; /* the id of the node that --to names; 0: not given */
+    bool is_json;        /* -o json or -o ndjson */
     bool is_ndjson, is_csv;
 };
 
@@ -66,7 +66,7 @@ struct ctl_command {
     const char *flags;           /* names of the accepted flags, with a space before and after each */
     const char *help;            /* lists of commands show only the text before the first semicolon */
     int (*run)(struct ctl *ctl);
-    bool has_csv; /* allows -o csv */
+    bool supports_csv;
 };
 
 extern const struct ctl_command ctl_commands[];
@@ -190,9 +190,9 @@ int ctl_write_json(const struct ctl *ctl, struct bytes json, const char *list);
 void ctl_append_tree(const struct ctl *ctl, const json_t *tree, const char *list, struct buf *out);
 int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list);
 /* Gets `path` page by page, and calls on_item for at most `limit` items of the JSON array named `list`. Stops if
- * on_item returns an error. *ret_more (may be NULL) is set to whether the list has more items. */
+ * on_item returns an error. *ret_has_more_items (may be NULL) is set to whether the list has more items. */
 int ctl_each_list_item(struct ctl *ctl, const char *path, const char *list, uint64_t limit,
-                       int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more);
+                       int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_has_more_items);
 /* Gets a list page by page in the format that -o selects (ndjson or csv), and writes each page as it arrives. Stops
  * after --limit items. */
 int ctl_write_lines(struct ctl *ctl, const char *path, const char *list);

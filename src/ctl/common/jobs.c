@@ -52,16 +52,16 @@ static void append_blockers(const json_t *job, struct buf *out)
     buf_done(&blockers);
 }
 
-/* Appends a line about a job, without a newline: its state, its progress, and what it waits for. With has_bar, the
+/* Appends a line about a job, without a newline: its state, its progress, and what it waits for. With draws_bar, the
  * progress is drawn as a bar. */
-static void append_job(const json_t *job, bool has_bar, struct buf *out)
+static void append_job_summary(const json_t *job, bool draws_bar, struct buf *out)
 {
     uint64_t eta_ms = jtree_get_u64(job, "eta_ms", 0);
     int percent = ctl_job_percent(job); /* 0: no progress to show */
-    ctl_append_spaced(jtree_get_text(job, "kind", "job"), out);
+    ctl_append_code_with_spaces(jtree_get_text(job, "kind", "job"), out);
     buf_printf(out, " %s: %s", jtree_get_text(job, "id", "?"), jtree_get_text(job, "state", "?"));
 
-    if (percent > 0 && has_bar) {
+    if (percent > 0 && draws_bar) {
         buf_append_string(out, " ");
         client_print_bar(jtree_get_real(job, "progress", 0), out);
     } else if (percent > 0) {
@@ -82,7 +82,7 @@ static void append_job(const json_t *job, bool has_bar, struct buf *out)
     const char *detail = jtree_get_text(job, "detail", "");
     if (detail[0] != '\0' && !has_ended(job)) {
         buf_append_string(out, "; ");
-        ctl_append_explained(detail, out);
+        ctl_append_with_plain_reasons(detail, out);
     }
     append_blockers(job, out);
 }
@@ -109,7 +109,7 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
     int code = ctl_get(ctl, path, &job);
     while (code == CTL_OK && !has_ended(job)) {
         struct buf text = BUF_INIT;
-        append_job(job, /* has_bar */ progress_line.is_terminal, &text);
+        append_job_summary(job, /* draws_bar */ progress_line.is_terminal, &text);
 
         /* A change of the state is shown at once; other changes of the text wait for the next redraw. */
         client_line_set(&progress_line, jtree_get_text(job, "state", "?"), buf_string(&text));
@@ -196,7 +196,7 @@ static const char *result_of(const json_t *item)
 }
 
 /* Appends the nodes that have not done their part: "node 3 diverged, node 2 unchecked (it is down)". */
-static void append_unfinished_nodes(const json_t *nodes, struct buf *out)
+static void append_unsuccessful_nodes(const json_t *nodes, struct buf *out)
 {
     size_t start = out->len;
     JTREE_EACH (node, nodes) {
@@ -217,8 +217,8 @@ static void append_unfinished_nodes(const json_t *nodes, struct buf *out)
 static void add_slot_row(struct client_table *table, const json_t *item)
 {
     struct buf nodes = BUF_INIT, reason = BUF_INIT;
-    append_unfinished_nodes(json_object_get(item, "nodes"), &nodes);
-    ctl_append_spaced(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
+    append_unsuccessful_nodes(json_object_get(item, "nodes"), &nodes);
+    ctl_append_code_with_spaces(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
 
     ctl_add_u64(table, item, "slot");
     client_table_addf(table, "%s", result_of(item));
@@ -231,7 +231,7 @@ static void add_slot_row(struct client_table *table, const json_t *item)
 
 /* Appends the results of a check or a delete job as a table with one row per slot. A long list is reduced to the
  * slots whose result is not "ok", unless is_wide (--wide). If no row remains, nothing is appended. */
-static void append_slots(const json_t *items, bool is_wide, struct buf *out)
+static void append_slot_results(const json_t *items, bool is_wide, struct buf *out)
 {
     static const char *const headings[] = {">SLOT", "RESULT", "NODES", "REASON"};
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
@@ -274,13 +274,13 @@ static void append_compaction(const json_t *items, struct buf *out)
 /* ---- check ------------------------------------------------------------------------------------- */
 
 /* The number of slots with each result in a check. */
-struct verdicts {
+struct slot_counts {
     size_t ok, diverged, unchecked;
 };
 
-static struct verdicts count_verdicts(const json_t *items)
+static struct slot_counts count_slots_by_result(const json_t *items)
 {
-    struct verdicts ret = {0};
+    struct slot_counts ret = {0};
     JTREE_EACH (item, items) {
         if (strcmp(result_of(item), "ok") == 0)
             ret.ok++;
@@ -292,37 +292,38 @@ static struct verdicts count_verdicts(const json_t *items)
     return ret;
 }
 
-static void append_check(const json_t *items, bool is_wide, struct buf *out)
+static void append_check_results(const json_t *items, bool is_wide, struct buf *out)
 {
-    struct verdicts verdicts = count_verdicts(items);
-    append_slots(items, is_wide, out);
+    struct slot_counts slot_counts = count_slots_by_result(items);
+    append_slot_results(items, is_wide, out);
     buf_printf(out, "%s: %zu equal on all replicas, %zu diverged, %zu not compared\n",
-               client_plural(json_array_size(items), "slot").text, verdicts.ok, verdicts.diverged, verdicts.unchecked);
+               client_plural(json_array_size(items), "slot").text, slot_counts.ok, slot_counts.diverged,
+               slot_counts.unchecked);
 }
 
 /* Prints the results of a check. Returns CTL_OK only if it has slots, and all were compared and are equal. */
 static int show_check(struct ctl *ctl, const json_t *job)
 {
     const json_t *items = json_object_get(job, "items");
-    struct verdicts verdicts = count_verdicts(items);
+    struct slot_counts slot_counts = count_slots_by_result(items);
     struct buf out = BUF_INIT;
     if (ctl->is_json)
         ctl_append_tree(ctl, job, /* list */ NULL, &out);
     else
-        append_check(items, ctl->flags.is_wide, &out);
+        append_check_results(items, ctl->flags.is_wide, &out);
     int code = ctl_write_and_free(&out);
     if (code != CTL_OK)
         return code;
 
-    if (verdicts.diverged > 0)
-        return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(verdicts.diverged, "slot").text);
+    if (slot_counts.diverged > 0)
+        return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(slot_counts.diverged, "slot").text);
 
     /* The server limits the number of results in a job, and only counts the rest. Those slots are not known to be
      * equal. */
     uint64_t left_out = jtree_get_u64(job, "left_out_count", 0);
     if (left_out > 0)
         ctl_notice("the list lacks %s: check these slots with --slot", client_plural(left_out, "result").text);
-    bool is_all_compared = verdicts.unchecked == 0 && verdicts.ok > 0 && left_out == 0;
+    bool is_all_compared = slot_counts.unchecked == 0 && slot_counts.ok > 0 && left_out == 0;
     return is_all_compared ? CTL_OK : CTL_UNPROVEN;
 }
 
@@ -361,7 +362,7 @@ static int show_job(struct ctl *ctl, const json_t *job)
     if (ctl->is_json)
         return ctl_write_tree(ctl, job, /* list */ NULL);
 
-    append_job(job, /* has_bar */ false, &out);
+    append_job_summary(job, /* draws_bar */ false, &out);
     buf_append_string(&out, "\n");
 
     /* For a delete job, say which consumers (programs that follow the cluster's changes) have confirmed its deletes. */
@@ -372,11 +373,11 @@ static int show_job(struct ctl *ctl, const json_t *job)
     if (json_array_size(items) == 0)
         return ctl_write_and_free(&out);
     if (strcmp(kind, "check") == 0)
-        append_check(items, /* is_wide */ false, &out);
+        append_check_results(items, /* is_wide */ false, &out);
     else if (strcmp(kind, "compaction") == 0)
         append_compaction(items, &out);
     else
-        append_slots(items, /* is_wide */ false, &out);
+        append_slot_results(items, /* is_wide */ false, &out);
     return ctl_write_and_free(&out);
 }
 
@@ -386,7 +387,7 @@ static void add_job_row(struct client_table *table, const json_t *job)
     struct buf kind = BUF_INIT, time_left = BUF_INIT, started = BUF_INIT;
     int percent = ctl_job_percent(job); /* 0: no progress to show */
 
-    ctl_append_spaced(jtree_get_text(job, "kind", "-"), &kind);
+    ctl_append_code_with_spaces(jtree_get_text(job, "kind", "-"), &kind);
     if (jtree_get_u64(job, "eta_ms", 0) > 0 && !has_ended(job))
         ctl_append_duration(jtree_get_u64(job, "eta_ms", 0), &time_left);
     else
@@ -410,7 +411,7 @@ static void add_job_row(struct client_table *table, const json_t *job)
 
 /* Fetches the list of jobs at `path` page by page, and appends them to `jobs`, until there are at least `limit` or
  * the list ends. Returns CTL_UNREACHABLE if the list may be incomplete. */
-static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json_t *jobs)
+static int fetch_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json_t *jobs)
 {
     struct buf page_path = BUF_INIT;
     int code = CTL_OK, unreachable_code = CTL_OK;
@@ -444,7 +445,7 @@ static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json
 
 /* Fetches the jobs for `job list`, as selected by --state and --limit, and sets *ret_root to {"jobs": [...]}. If an
  * error occurs after some jobs have arrived, *ret_root is set all the same, so that they can be shown. */
-static int read_jobs(struct ctl *ctl, json_t **ret_root)
+static int fetch_jobs(struct ctl *ctl, json_t **ret_root)
 {
     enum { DEFAULT_LIMIT = 100 };
     const struct ctl_flags *flags = &ctl->flags;
@@ -460,7 +461,7 @@ static int read_jobs(struct ctl *ctl, json_t **ret_root)
         client_url_append_query(&path, "state", flags->state);
 
     json_t *jobs = json_array();
-    int code = get_job_pages(ctl, buf_string(&path), limit, jobs);
+    int code = fetch_job_pages(ctl, buf_string(&path), limit, jobs);
 
     /* Jobs arrive in whole pages, so there may be too many. Only an explicit --limit is applied exactly. */
     while (flags->has_limit && json_array_size(jobs) > limit)
@@ -477,9 +478,9 @@ int ctl_run_job_list(struct ctl *ctl)
 {
     static const char *const headings[] = {"JOB", "KIND", "STATE", ">PROGRESS", ">LEFT", "STARTED"};
     json_t *root = NULL;
-    int code = read_jobs(ctl, &root), write_code = CTL_OK;
+    int code = fetch_jobs(ctl, &root), write_code = CTL_OK;
 
-    /* read_jobs can fail and still return some jobs. Show them, but exit with its error. */
+    /* fetch_jobs can fail and still return some jobs. Show them, but exit with its error. */
     if (root != NULL && ctl->is_json) {
         write_code = ctl_write_tree(ctl, root, "jobs");
     } else if (root != NULL) {

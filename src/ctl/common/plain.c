@@ -77,13 +77,13 @@ const char *ctl_plain_replica_state(const char *code)
     return words != NULL ? words : code;
 }
 
-void ctl_append_spaced(const char *code, struct buf *out)
+void ctl_append_code_with_spaces(const char *code, struct buf *out)
 {
     for (; *code != '\0'; code++)
         buf_put_u8(out, *code == '_' ? ' ' : (uint8_t)*code);
 }
 
-void ctl_append_explained(const char *text, struct buf *out)
+void ctl_append_with_plain_reasons(const char *text, struct buf *out)
 {
     while (*text != '\0') {
         char c = *text++;

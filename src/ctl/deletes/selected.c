@@ -293,7 +293,7 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t dead
         json_t *problem = NULL;
         struct buf text = BUF_INIT;
         if (jtree_parse(buf_bytes(&reply->body), &problem, /* why */ NULL) == OK) {
-            ctl_append_explained(jtree_get_text(problem, "detail", "waiting"), &text);
+            ctl_append_with_plain_reasons(jtree_get_text(problem, "detail", "waiting"), &text);
             client_line_set(&progress, "waiting", buf_string(&text));
         }
         buf_done(&text);

@@ -277,7 +277,7 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *re
             continue;
 
         buf_append_string(out, is_section_empty ? "" : "\n          ");
-        ctl_append_spaced(jtree_get_text(item, "kind", ""), out);
+        ctl_append_code_with_spaces(jtree_get_text(item, "kind", ""), out);
         buf_printf(out, " %s", jtree_get_text(item, "id", ""));
 
         /* Show the node that the item concerns. It is in "node", or in "member" for a job that adds, drains or removes
@@ -290,7 +290,7 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *re
 
         const char *detail = jtree_get_text(item, "detail", "");
         buf_append_string(out, detail[0] != '\0' ? ": " : "");
-        ctl_append_explained(detail, out);
+        ctl_append_with_plain_reasons(detail, out);
         is_section_empty = false;
     }
 
