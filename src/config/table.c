@@ -47,8 +47,9 @@ enum config_option config_table_find(const char *key)
     return (enum config_option)option;
 }
 
-/* Returns the edit distance between a mistyped key and a real key. If their last words are equal, as in "listen" and
- * "http.listen", only the section is wrong, and the result is at most SIMILAR_DISTANCE. */
+/* Returns the edit distance between a mistyped key and a real key. If the words after their last dots are equal, as in
+ * "server.listen" and "http.listen", the user has only got the section wrong. The result is then capped at
+ * SIMILAR_DISTANCE, so that the real key is close enough to be suggested. */
 static size_t key_distance(const char *mistyped, const char *key)
 {
     const char *key_last_dot = strrchr(key, '.');
@@ -66,7 +67,7 @@ static size_t key_distance(const char *mistyped, const char *key)
 static const char *nearest_key(const char *key)
 {
     if (strlen(key) > KEY_MAX_BYTES)
-        return NULL;
+        return NULL; /* far longer than any real key */
 
     /* The distance of two keys is the number of characters to edit. best_distance begins as the largest distance
      * that is still worth a suggestion, which is higher for a long key. The first candidate may equal it; a later
@@ -132,7 +133,8 @@ static void print_with_unit(enum config_type type, uint64_t value, struct buf *o
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
         bool is_exact = value != 0 && value % unit->factor == 0; /* 0 would otherwise be printed as "0TiB" */
 
-        /* Sizes have two base units: "B", and then "". The last one wins, so 100 bytes are printed as "100". */
+        /* Two units of size have the factor 1: "B", and after it "". Let the later one replace the earlier, so that 100
+         * bytes are printed as "100" and not as "100B". */
         bool is_base_unit = unit->factor == 1;
         if (is_base_unit || (is_exact && unit->factor > best->factor))
             best = unit;

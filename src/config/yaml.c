@@ -60,7 +60,8 @@ static bool has_anchor(const yaml_event_t *event)
     return false;
 }
 
-/* Reads the next event of libyaml into loader->event. Refuses aliases and anchors. */
+/* Frees the current event, and reads the next one into loader->event. Fails on a syntax error, and on the YAML features
+ * that are not supported: anchors (&name) and aliases (*name). */
 static enum err next_event(struct loader *loader)
 {
     if (loader->has_event)
@@ -68,6 +69,8 @@ static enum err next_event(struct loader *loader)
     loader->has_event = yaml_parser_parse(&loader->parser, &loader->event) == 1;
     if (!loader->has_event) {
         assert(loader->parser.error != YAML_MEMORY_ERROR);
+
+        /* libyaml counts lines and columns from 0, and editors from 1. */
         const yaml_mark_t *mark = &loader->parser.problem_mark;
         return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s", loader->file_name, mark->line + 1,
                        mark->column + 1, loader->parser.problem != NULL ? loader->parser.problem : "not YAML");
@@ -101,7 +104,8 @@ static bool is_section(const char *path)
     return false;
 }
 
-/* Sets an option of type LIST from a sequence whose start event has just been read. */
+/* Sets an option from a YAML sequence, such as [a, b], whose start event has just been read. Fails unless the type of
+ * the option is LIST. */
 static enum err read_list_option(struct loader *loader, enum config_option option)
 {
     struct config_list items = {NULL, 0};
@@ -209,7 +213,8 @@ static enum err read_mapping(struct loader *loader, unsigned depth)
     if (depth > DEPTH_MAX)
         return fail_at_event(loader, "too many levels");
 
-    /* Each iteration reads one key and its value. The key is appended to loader->key_path, and cut off again afterwards. */
+    /* Each iteration reads one key and its value. The key is appended to loader->key_path, and cut off again
+     * afterwards. */
     size_t path_len = strlen(loader->key_path);
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_MAPPING_END_EVENT) {
@@ -232,6 +237,7 @@ static enum err read_document(struct loader *loader)
     if (err != OK)
         return err;
 
+    /* libyaml reports a document that has no content, such as "---" alone, as an empty scalar. */
     bool is_empty = loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
     if (is_empty)
         return OK;
@@ -240,7 +246,8 @@ static enum err read_document(struct loader *loader)
     return read_mapping(loader, /* depth */ 0);
 }
 
-/* Reads the whole file, which may have at most one document. */
+/* Reads the whole file, which may have at most one YAML document. The events for the start of the stream and the end of
+ * a document carry no options, and are skipped. */
 static enum err read_stream(struct loader *loader)
 {
     unsigned documents = 0;

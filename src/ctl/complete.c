@@ -28,8 +28,8 @@ static void offer_commands(const char *first_word, const char *typed, struct buf
         if (is_last_word) {
             buf_printf(out, "%s\t%s\n", name + word_start, ctl_commands[i].help);
         } else {
-            /* This is the first of two words. Offer "node" only once for "node add" and "node drain". Commands with the
-             * same first word are neighbors in the table, so it is enough to compare with the previous match. */
+            /* This is the first of two words. Offer "node" only once for "node add" and "node drain". Only the previous
+             * match is compared, because commands with the same first word are usually neighbors in the table. */
             bool is_already_offered = strncmp(name, previous_match, word_end + strlen(" ")) == 0;
             if (!is_already_offered)
                 buf_printf(out, "%.*s\n", (int)word_end, name);
@@ -69,7 +69,7 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     if (typed_at < 0)
         return CTL_USAGE;
 
-    /* Find where the name of the command begins: after the leading flags, and after "help". */
+    /* Find where the name of the command begins. Flags and "help" can precede it, as in `lethectl -q help node add`. */
     int name_at = ctl_flags_count_leading(table, typed_at, words);
     if (name_at < typed_at && strcmp(words[name_at], "help") == 0)
         name_at++;

@@ -62,7 +62,7 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->client = client_access_connect(&ctl->access);
 
-    /* flags->to_node (--to) may give a node by its name, but the commands need its id. */
+    /* The flag --to of `leader transfer` gives a node by its id or name. Looking up a name needs the client. */
     if (flags->to_node != NULL)
         code = ctl_find_node(ctl, flags->to_node, &ctl->to_node_id);
     return code == CTL_OK ? command->run(ctl) : code;
@@ -73,8 +73,8 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
 static int parse_and_run(struct ctl *ctl, const struct ctl_flag_table *table, const struct ctl_command *command,
                          int count, char **unparsed)
 {
-    /* JSON can only carry UTF-8. Replacing invalid bytes would turn one name into another, and could erase the wrong
-     * user. */
+    /* The words may be sent in JSON, which can only carry UTF-8. Refuse invalid bytes instead of replacing them: that
+     * would change a name, so `lethectl erase USER` could erase the messages of another user. */
     for (int i = 0; i < count; i++)
         if (!utf8_is_valid(bytes_of_string(unparsed[i])))
             return ctl_fail(CTL_USAGE, "an argument is not in UTF-8");
@@ -140,6 +140,8 @@ int ctl_main(int argc, char **argv)
     int code = parse_and_run(&ctl, &all_flags, command, leading_count + remaining_count - name_word_count, words);
 
     free(words);
+
+    /* Free what parse_and_run has stored in ctl. */
     client_free(ctl.client);
     client_access_done(&ctl.access);
     flag_list_done(&ctl.flags.servers);

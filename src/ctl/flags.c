@@ -189,6 +189,8 @@ int ctl_flags_count_leading(const struct ctl_flag_table *table, int count, char 
     const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, /* more_names */ "");
     int at = 0;
     while (at < count && is_flag(words[at])) {
+        /* "--output json" is two words. flags_find returns NULL for "--output=json" and for an unknown flag, so these
+         * count as one word. */
         const struct flag *flag = flags_find(common.rows, common.count, bytes_of_string(words[at]));
         bool takes_value = flag != NULL && flag->kind != FLAG_SWITCH;
         at++;

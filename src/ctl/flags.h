@@ -30,7 +30,8 @@ struct ctl_flag_table ctl_flags_select(const struct ctl_flag_table *table, const
  * lists flags to add after the command's own: CTL_COMMON_FLAGS, or "" for none. */
 struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const struct ctl_command *command,
                                    const char *more_names);
-/* Returns the number of words before the name of the command. These are common flags and their values. */
+/* Returns how many of the `count` words stand before the name of the command. These are common flags and their values:
+ * for "-q --output json node list", the result is 3. `table` has the flags of all commands. */
 int ctl_flags_count_leading(const struct ctl_flag_table *table, int count, char *const *words);
 
 #endif

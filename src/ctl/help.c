@@ -59,9 +59,9 @@ static int print_and_free(struct buf *text)
     return ctl_write_and_free(text);
 }
 
-/* Appends what a user probably means by a word that no command begins with: a command of the server program lethed,
- * lethectl's name for the same thing, or the commands that have the word as their verb. Appends nothing if there is
- * no such suggestion. */
+/* Appends suggestions for a word that is spelled correctly but begins no command. The word may be a command of the
+ * server program lethed ("restore"), a synonym ("read" for "get"), or a verb without its noun ("drain" for "node
+ * drain"). `out` must be empty, and stays so if there is no suggestion. */
 static void suggest_by_meaning(const char *word, struct buf *out)
 {
     /* Pairs of a typed word and its suggestion. */

@@ -22,7 +22,8 @@ int ctl_help_man(const struct ctl_flag_table *table);
 /* Prints the possible completions of the last of `words`, which are what the user has typed after "lethectl". `table`
  * has the flags of all commands. Returns an exit code. Defined in complete.c. */
 int ctl_complete(const struct ctl_flag_table *table, int count, char **words);
-/* Implements `lethectl help [WORD ...]`. The words name a command, the first word of several commands, or a topic. */
+/* Implements `lethectl help [WORD ...]`. The words name a command, the first word of several commands, or a topic
+ * ("exit-codes" or "man"). Without words, prints the general help. Other words are reported as an unknown command. */
 int ctl_help_for(const struct ctl_flag_table *table, int count, char **words);
 /* Reports that the words are not a command, and suggests a similar one. count must be at least 1. Returns CTL_USAGE. */
 int ctl_unknown_command(int count, char **words);

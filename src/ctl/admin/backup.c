@@ -40,20 +40,21 @@ enum {
     PROGRESS_DELAY_MS = 1000 /* progress is shown only after this time */
 };
 
+/* The state of one run of `backup`. */
 struct download {
     struct ctl *ctl;
     struct client *client; /* owned; has the given servers, and then the announced ones */
     size_t node_count;
-    const json_t *base_manifest;      /* borrowed; the manifest of the full backup. NULL: this is a full backup */
+    const json_t *base_manifest;      /* borrowed; from --base. NULL: this is a full backup */
     json_t *log_indexes;              /* owned; the log index of each finished slot */
     const char *identity;             /* identity of the cluster; borrowed */
     struct file_output output;        /* used only with --file */
     struct backup_reader *reader;     /* owned; validates each frame before it is written */
-    const struct backup_state *state; /* borrowed from the reader */
+    const struct backup_state *state; /* what the reader has accepted; it updates this with each frame */
     struct client_line progress;
     uint64_t began_ms;
     uint32_t slot_count;
-    uint32_t failure_counts[CLIENT_SERVERS_MAX]; /* failures by server; the server with the fewest is asked first */
+    uint32_t failure_counts[CLIENT_SERVERS_MAX]; /* by server; the one with the fewest is asked first */
     struct why last_error;                       /* why the last request for the current slot has failed */
     int fatal_code;                              /* if not CTL_OK, a fatal error was printed, and the download ends */
 };
@@ -117,8 +118,8 @@ static bool on_data(struct bytes data, void *arg)
     return false;
 }
 
-/* Records a server's error reply in download->last_error. A status below 500 blames the request, so asking another server
- * would not help: it ends the whole download. */
+/* Records a server's error reply in download->last_error. A status below 500 blames the request, so asking another
+ * server would not help: it ends the whole download. */
 static void handle_error_reply(struct download *download, const struct client_reply *reply)
 {
     struct buf problem = BUF_INIT;
@@ -128,7 +129,7 @@ static void handle_error_reply(struct download *download, const struct client_re
     buf_done(&problem);
 
     if (reply->status < 500)
-        download->fatal_code = ctl_fail(CTL_REFUSED, "%s", download->last_error.text); /* not shown after a success */
+        download->fatal_code = ctl_fail(CTL_REFUSED, "%s", download->last_error.text);
 }
 
 /* Asks one server for the current slot, which is the first that is not complete. on_data writes what arrives.
@@ -165,7 +166,7 @@ static bool fetch_slot_from(struct download *download, size_t server, bool *ret_
     bool is_error_reply = err == OK && reply.status >= 300;
     if (is_error_reply)
         handle_error_reply(download, &reply);
-    else if (err == OK) /* in case the slot is incomplete, name the server, as client_call's errors do */
+    else if (err == OK) /* prefix last_error with the server's URL; an error of client_call already has it */
         why_wrap(&download->last_error, "%s", reply.server);
 
     /* Count a failed connection or a broken stream, so that other servers are asked first from now on. An error reply
@@ -180,11 +181,13 @@ static bool fetch_slot_from(struct download *download, size_t server, bool *ret_
     return is_slot_complete;
 }
 
-/* Asks one server for the current slot, and returns whether the slot is complete afterwards. A given server is asked
- * again after an error reply, up to twice for each node: if it is a proxy, the next request reaches another node,
- * which may hold the slot. */
+/* Asks one server for the current slot, and returns whether the slot is complete afterwards. A server that the user has
+ * given may be a proxy, which passes each request to another node. Its error reply may only mean that this node does
+ * not hold the slot, so it is asked again: at most 2 * node_count times in all, and not after deadline_ms or a fatal
+ * error. An announced server is asked only once, and so is one whose connection fails. */
 static bool fetch_with_retries(struct download *download, size_t server, uint64_t deadline_ms)
 {
+    /* The given servers come first in the client's list. */
     bool is_given_server = server < download->ctl->access.servers.count, is_error_reply = false;
     size_t tries_left = is_given_server ? 2 * download->node_count : 1;
     while (!fetch_slot_from(download, server, &is_error_reply)) {
@@ -197,8 +200,8 @@ static bool fetch_with_retries(struct download *download, size_t server, uint64_
     return true;
 }
 
-/* Returns the server with the fewest failures among those not asked yet, or the number of servers if all were asked.
- * Ties are broken differently for each slot, to spread the load. */
+/* Returns the index of the server with the fewest failures among those not asked yet, or the number of servers if all
+ * were asked. The search begins at another server for each slot, so that equally good servers share the load. */
 static size_t next_server(const struct download *download, const bool *was_asked)
 {
     size_t server_count = client_servers_count(download->client), best = server_count;
@@ -231,7 +234,7 @@ static int fetch_next_slot(struct download *download)
         if (server < server_count) {
             was_asked[server] = true;
             is_slot_complete = fetch_with_retries(download, server, deadline_ms);
-            buf_printf(&round_errors, "\n  %s", download->last_error.text); /* not shown after a success */
+            buf_printf(&round_errors, "\n  %s", download->last_error.text); /* printed only if we give up */
         } else if (clock_mono_ms() < deadline_ms && broken_downloads < BROKEN_DOWNLOADS_MAX) {
             memset(was_asked, 0, sizeof(was_asked));
             buf_clear(&round_errors);
@@ -300,8 +303,9 @@ static int check_may_replace(const struct download *download, const char *path, 
                     path, backup_kind(&head), is_of_this_cluster ? "this" : "another");
 }
 
-/* Refuses to overwrite a newer backup that another run has written to path during this one. old_backup_ms is the
- * time of the backup that was at path when this run began. */
+/* Checks again, after the download, that the file at `path` may be overwritten, because another `lethectl backup` may
+ * have written it meanwhile. Fails if check_may_replace does, or if the other run's backup is newer than ours.
+ * old_backup_ms is the time of the backup that was at path before the download, or 0 if there was none. */
 static int check_no_newer_backup(const struct download *download, const char *path, uint64_t old_backup_ms)
 {
     uint64_t present_backup_ms;
@@ -323,7 +327,7 @@ static int check_manifest_replaces_no_backup(const char *path)
 {
     struct backup_head head;
     int code = read_existing_head(path, &head);
-    if (code == CTL_OK && head.slot_count > 0)
+    if (code == CTL_OK && head.slot_count > 0) /* 0: there is no backup at path */
         return ctl_fail(CTL_REFUSED, "'%s' is a %s backup, and a restore may need it: give --manifest another file",
                         path, backup_kind(&head));
     return code;
@@ -353,8 +357,7 @@ static int fetch_to_file(struct download *download, const char *path)
 
     code = fetch_all(download);
 
-    /* Another `lethectl backup` may have written to the same path during the download. That shows in the time of the
-     * backup there, which was old_backup_ms when we began. */
+    /* Another `lethectl backup` may have put a newer backup at the same path during the download. */
     if (code == CTL_OK)
         code = check_no_newer_backup(download, path, old_backup_ms);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
@@ -363,8 +366,8 @@ static int fetch_to_file(struct download *download, const char *path)
     return code;
 }
 
-/* Downloads the backup to --file or stdout, and then writes its manifest and a summary. The manifest comes after the
- * backup, so that no differential backup can be based on an incomplete one. */
+/* Downloads the backup to --file or stdout. Then writes its manifest if --manifest is given, and prints a summary. The
+ * manifest is written only when the backup is complete, because a later differential backup relies on it. */
 static int fetch_and_write(struct download *download)
 {
     const struct ctl_flags *flags = &download->ctl->flags;
@@ -374,7 +377,8 @@ static int fetch_and_write(struct download *download)
 
     json_t *manifest = manifest_new(download->state, download->log_indexes);
 
-    /* The file at --manifest may now be the new backup, if --file names it in another way, such as "b" and "./b". */
+    /* Do not let the manifest overwrite the backup that was just written. --file and --manifest can be two spellings of
+     * one path, such as "b" and "./b". */
     code = check_manifest_replaces_no_backup(flags->manifest);
     if (code == CTL_OK && flags->manifest != NULL)
         code = manifest_write(manifest, flags->manifest);
@@ -418,7 +422,7 @@ static void create_client(struct download *download, const json_t *nodes)
         if (strcmp(server.host, "0.0.0.0") == 0 || strcmp(server.host, "::") == 0) /* a wildcard names no host */
             continue;
 
-        /* Use HTTPS for this node if the user has chosen it for the first given server. */
+        /* Nodes announce HOST:PORT without a scheme. Use that of the first given server; there is always one. */
         server.is_tls = strncmp(servers.items[0], "https:", strlen("https:")) == 0;
         client_url_print_server(&server, url);
         add_server(&servers, url);
@@ -435,8 +439,7 @@ static void create_client(struct download *download, const json_t *nodes)
 }
 
 /* Tells the cluster that a backup of it is saved, so that it can report the age of its last backup. If the request
- * fails, prints the reason and returns failure_code. `backup` passes CTL_OK for it, because the backup itself is
- * good. */
+ * fails, prints the reason and returns failure_code. A caller for which that is only a warning passes CTL_OK. */
 static int record_backup(struct client *client, const char *identity, bool is_full, int failure_code)
 {
     char body[64];
@@ -538,6 +541,8 @@ int ctl_run_backup(struct ctl *ctl)
     return code;
 }
 
+/* Runs `backup record FILE`, which tells the cluster that a backup is saved. `backup` cannot know that when it writes
+ * to a pipe. FILE is the backup or its manifest. */
 int ctl_run_backup_record(struct ctl *ctl)
 {
     json_t *manifest = NULL;

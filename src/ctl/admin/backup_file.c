@@ -27,8 +27,11 @@ const char *backup_kind(const struct backup_head *head)
 json_t *manifest_new(const struct backup_state *state, json_t *indexes)
 {
     const struct backup_head *head = &state->head;
+
+    /* The text has the random id of the cluster, a comma, and a date. The manifest's "cluster_id" is only that id, as
+     * in /v1/cluster. head->cluster_id is something else: the name of the cluster. */
     struct cluster_identity_text identity = cluster_identity_text(&head->cluster);
-    identity.text[strcspn(identity.text, ",")] = '\0'; /* cut off the date, so that the identity is as in /v1/cluster */
+    identity.text[strcspn(identity.text, ",")] = '\0';
     return JTREE_OBJECT({"kind", jtree_text(backup_kind(head))}, {"cluster_name", jtree_text(head->cluster_id)},
                         {"cluster_id", jtree_text(identity.text)}, {"slot_count", jtree_u64(head->slot_count)},
                         {"began_at", jtree_u64(state->began_ms)}, {"message_count", jtree_u64(state->messages)},
@@ -53,7 +56,7 @@ int manifest_show(const struct ctl *ctl, const json_t *manifest)
     buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "cluster_id", ""),
                manifest_is_full(manifest) ? "complete" : "together with its full backup, complete");
 
-    /* The backup has every write that was acknowledged before it began. */
+    /* The backup is "complete up to" the time when it began: it has every write that was acknowledged by then. */
     ctl_append_time(jtree_get_u64(manifest, "began_at", 0), &out);
     buf_printf(&out, "\n%s, %s, %s, %s\n", client_plural(jtree_get_u64(manifest, "slot_count", 0), "slot").text,
                client_plural(jtree_get_u64(manifest, "channel_count", 0), "channel").text,
@@ -112,7 +115,7 @@ static enum err check_frame(struct backup_reader *reader, const struct backup_fr
  * checks_rows, it checks only the order and the checksums of the frames. */
 static int read_backup(const char *path, bool checks_rows, json_t **ret)
 {
-    /* With dup, fd can be closed in both cases. */
+    /* Standard input is duplicated, so that the close at the end needs no special case. */
     int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return ctl_fail(CTL_LOCAL_ERROR, "cannot read '%s': %s", path, strerror(errno));

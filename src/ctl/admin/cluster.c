@@ -58,8 +58,8 @@ int ctl_run_leader_transfer(struct ctl *ctl)
     json_t *root = NULL;
     buf_printf(&path, "/v1/admin/slots/%" PRIu64 ":transfer-leader", slot);
 
-    /* ctl->to_node_id is the id of the node that --to names, or 0 without that flag. Then NULL leaves "to" out of the
-     * body, and the server chooses the new leader. */
+    /* Without --to, to_node_id is 0. JTREE_OBJECT then leaves out the NULL member, and the server chooses the new
+     * leader. */
     json_t *body = JTREE_OBJECT({"to", ctl->to_node_id != 0 ? jtree_u64(ctl->to_node_id) : NULL});
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, /* ret_location */ NULL, &root);
 

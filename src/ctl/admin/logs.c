@@ -97,7 +97,8 @@ static int post_and_show(struct ctl *ctl, const char *path, json_t *body,
     json_t *root = NULL;
     int code = ctl_send(ctl, CLIENT_POST, path, body, /* ret_location */ NULL, &root);
 
-    /* If the reply has an array "items", -o ndjson prints one line for each item. A NULL root has none. */
+    /* If the reply has an array "items", -o ndjson prints one line for each item. After an error, root is NULL, which
+     * json_object_get accepts. */
     const char *list = json_object_get(root, "items") != NULL ? "items" : NULL;
 
     if (code == CTL_OK)
@@ -172,6 +173,8 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     }
 
     struct buf out = BUF_INIT;
+
+    /* Omit a table that has no rows. */
     if (shows_all || unchanged_count < json_array_size(items))
         client_table_print(table, &out);
     buf_printf(&out, "%s: %zu unchanged, %zu held back by a node\n", client_plural(json_array_size(items), "slot").text,
@@ -180,6 +183,8 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     return ctl_write_and_free(&out);
 }
 
+/* Runs `delete-log collect`, which removes the records that are older than delete_log.retention_days from the delete
+ * log of one slot or of all. --force-floor also removes newer records, and so needs confirmation. */
 int ctl_run_delete_log_collect(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;

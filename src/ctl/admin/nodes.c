@@ -216,7 +216,9 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, job != NULL ? job : plan, /* list */ NULL);
     } else if (code == CTL_OK) {
-        uint64_t started_ms = jtree_get_u64(job, "started_at", 0); /* 0 if there was no job */
+        /* Print "done: 5 slots moved in 12 s". Omit the duration if it would be negative, or if a time is unknown (0),
+         * as it is without a job. */
+        uint64_t started_ms = jtree_get_u64(job, "started_at", 0);
         buf_printf(&out, "done: %s moved", client_plural(move_count, "slot").text);
         if (jtree_get_u64(job, "ended_at", 0) >= started_ms && started_ms != 0) {
             buf_append_string(&out, " in ");
@@ -225,6 +227,7 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
         buf_append_string(&out, "\n");
         code = ctl_write(buf_bytes(&out));
 
+        /* How many nodes may now fail is advice and not the result, so it goes to stderr. */
         buf_clear(&out);
         append_fault_tolerance(plan, &out);
         ctl_print_stderr("%s", buf_string(&out));
@@ -318,6 +321,7 @@ static void remind_to_erase_disk(const struct ctl *ctl)
                          "When the change is done, stop the node and erase its data directory.\n");
 }
 
+/* Runs `node replace OLD [NAME@]HOST:PORT`. One request adds the new node and removes the old one. */
 int ctl_run_node_replace(struct ctl *ctl)
 {
     uint64_t old = 0;
@@ -387,11 +391,10 @@ int ctl_run_replica_set_count(struct ctl *ctl)
     buf_append_string(&change.path, "/v1/admin/placement");
     int code = run_and_free_change(ctl, &change);
 
-    /* Remind the operator of two files that still have the old number: the configuration, and the file of keys.
-     *
-     * The file of keys is the saved output of `key list`. It is used to verify certificates, in which the nodes sign
-     * that they have erased messages. Its number of replicas decides how many signatures are required. So after a
-     * decrease, the old file would require too many. */
+    /* Remind the operator of two files that still have the old number of replicas. One is the configuration. The other
+     * is the saved output of `key list`, which `certificate verify` reads to check the nodes' signed statements that
+     * messages were erased. The number in that file says how many nodes must have signed. After a decrease from 5 to 3,
+     * the old file would require too many signatures, but it is still needed for earlier certificates. */
     if (code == CTL_OK && !ctl->flags.is_dry_run)
         ctl_print_stderr(
             "Set cluster.replica_count to %" PRIu64 " on all nodes, because a restore uses it.\n"
@@ -446,7 +449,8 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
 
 /* ---- leader balance ------------------------------------------------------------------------------- */
 
-/* Prints the moves of leaderships in the server's reply as a table. */
+/* Prints the reply to `leader balance` as a table. Each row is a slot whose leadership moves from one node to another.
+ * Its result is "planned" in a dry run, and otherwise "done" or the reason for the failure. */
 static int print_balance_table(const json_t *root)
 {
     static const char *const headings[] = {">SLOT", ">FROM", ">TO", "RESULT"};
@@ -487,6 +491,7 @@ static int show_balance(struct ctl *ctl, const json_t *root)
     return code;
 }
 
+/* Runs `leader balance`, which has the server spread the leaderships of the slots evenly over the nodes. */
 int ctl_run_leader_balance(struct ctl *ctl)
 {
     json_t *root = NULL;

@@ -110,7 +110,7 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
         struct buf problem = BUF_INIT, text = BUF_INIT;
         client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
         ctl_append_with_plain_reasons(buf_string(&problem), &text);
-        ctl_fail(code, "%s", buf_string(&text)); /* only prints */
+        ctl_fail(code, "%s", buf_string(&text));
         buf_done(&problem);
         buf_done(&text);
     }
@@ -136,7 +136,7 @@ static int get_and_parse(struct ctl *ctl, const char *path, json_t **ret_tree, s
         enum err err =
             ret_tree != NULL ? jtree_parse(body, ret_tree, &why) : client_json_read(body, ret_messages, &why);
         if (err != OK)
-            code = ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply.server, why.text);
+            code = ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply.server, why.text /* "not JSON: ..." */);
     }
 
     client_reply_done(&reply);
@@ -190,6 +190,9 @@ const char *ctl_node_problem(const json_t *cluster, const json_t *node)
     const json_t *report = json_object_get(node, "report");
     if (jtree_get_bool(report, "ready", false))
         return NULL;
+
+    /* A node that has not answered has no report, and the list "unreachable" says why. A node that has answered gives
+     * the reason in its report. */
     JTREE_EACH (item, json_object_get(cluster, "unreachable"))
         if (jtree_get_u64(item, "node", 0) == jtree_get_u64(node, "id", 0))
             return jtree_get_text(item, "detail", "no answer");
@@ -203,7 +206,7 @@ int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_
     struct buf text = BUF_INIT;
     bool has_body = body != NULL;
     if (has_body)
-        jtree_append_take(&text, body);
+        jtree_append_take(&text, body); /* serializes and frees body */
 
     const struct client_request request = {
         .method = method, .path = path, .content_type = has_body ? "application/json" : NULL, .body = buf_bytes(&text)};
@@ -211,8 +214,11 @@ int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_
 
     client_reply_init(&reply);
     int code = ctl_call(ctl, &request, &reply);
+
+    /* A 2xx status means that the write was applied. If its result is unreadable, return CTL_UNKNOWN, which tells the
+     * user to check before repeating the command. */
     if (code == CTL_OK && jtree_parse(buf_bytes(&reply.body), ret_json, &why) != OK)
-        code = ctl_fail(CTL_UNKNOWN, "%s: applied, but the reply is %s", reply.server, why.text);
+        code = ctl_fail(CTL_UNKNOWN, "%s: applied, but the reply is %s", reply.server, why.text /* "not JSON: ..." */);
 
     if (ret_location != NULL)
         buf_append_bytes(ret_location, buf_bytes(&reply.next)); /* the header Location */
@@ -254,7 +260,7 @@ void ctl_append_json(const struct ctl *ctl, struct bytes json, const char *list,
     } else if (client_json_read(json, &root, NULL) == OK) {
         const struct jvalue *items = client_json_find(root, list);
         JSON_EACH (item, items) {
-            buf_append_bytes(out, item->raw);
+            buf_append_bytes(out, item->raw); /* the item's original JSON text */
             buf_append_string(out, "\n");
         }
     }
@@ -286,8 +292,8 @@ int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list)
 }
 
 /* Writes one page of a CSV list to stdout. The server begins every page with a heading line, but the output needs it
- * only once, so it is dropped unless is_first_page. Returns the number of data rows. *ret_code gets the exit code of the
- * write. */
+ * only once, so it is dropped unless is_first_page. Returns the number of data rows. *ret_code gets the exit code of
+ * the write. */
 static uint64_t write_csv_page(struct bytes page, bool is_first_page, int *ret_code)
 {
     uint64_t lines = 0;
@@ -302,7 +308,7 @@ static uint64_t write_csv_page(struct bytes page, bool is_first_page, int *ret_c
     size_t heading_len = heading_end != NULL ? (size_t)(heading_end - page.data) + 1 : 0;
     size_t skipped_len = is_first_page ? 0 : heading_len;
     *ret_code = ctl_write(bytes_of(page.data + skipped_len, page.len - skipped_len));
-    return heading_len > 0 ? lines - 1 : lines;
+    return heading_len > 0 ? lines - 1 : lines; /* the heading is not a data row */
 }
 
 /* Builds the path of the next page of a list in out, and returns it. An empty cursor means the first page. */
@@ -357,7 +363,8 @@ static int write_csv(struct ctl *ctl, const char *path, uint64_t items_left)
     bool is_first_page = true;
     client_reply_init(&reply);
 
-    /* reply.next has the cursor of the next page, and is empty after the last one. */
+    /* Each ctl_call sets reply.next to the cursor of the next page, or empties it after the last page. The request asks
+     * for at most items_left rows, so each page can be written whole. */
     while (code == CTL_OK && items_left > 0 && (is_first_page || reply.next.len > 0)) {
         const struct client_request request = {
             .method = CLIENT_GET,

@@ -172,8 +172,9 @@ int ctl_report_unreachable(const json_t *root);
  * them. */
 const char *ctl_node_problem(const json_t *cluster, const json_t *node);
 #define CTL_CLUSTER_REPORTS_PATH "/v1/cluster?reports=true"
-/* Sends a write with a JSON body (NULL: none), and never repeats it. Frees the body. The caller frees *ret_json, the
- * JSON of the reply. *ret_location (may be NULL) gets the header Location. Prints errors. */
+/* Sends a request that changes something, with a JSON body (NULL: none). It is not repeated if it may have been
+ * applied. Frees the body. On success, sets *ret_json to the JSON of the reply, which the caller frees. The value of
+ * the reply's Location header is appended to ret_location, unless that is NULL. Prints errors. */
 int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,
              json_t **ret_json);
 /* Writes bytes to stdout unchanged, except that control characters are escaped if stdout is a terminal. If the write
@@ -182,7 +183,8 @@ int ctl_write(struct bytes bytes);
 int ctl_write_and_free(struct buf *text); /* like ctl_write, and frees text */
 /* Appends a JSON document in the output format that the user has chosen. With `-o json`, it is indented. With `-o
  * ndjson` (one JSON value per line), `list` names an array in the document, such as "jobs", and only its items are
- * appended, one per line. If `list` is NULL, the whole document becomes one line. */
+ * appended, one per line. If `list` is NULL, the whole document becomes one line. If `list` is given and
+ * the document is not valid JSON, -o ndjson appends nothing. */
 void ctl_append_json(const struct ctl *ctl, struct bytes json, const char *list, struct buf *out);
 /* Like ctl_append_json, but writes to stdout. */
 int ctl_write_json(const struct ctl *ctl, struct bytes json, const char *list);

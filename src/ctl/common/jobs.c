@@ -68,6 +68,7 @@ static void append_job_summary(const json_t *job, bool draws_bar, struct buf *ou
         buf_printf(out, " %d %%", percent);
     }
 
+    /* A job that deletes messages counts them. It may not delete those that are under a legal hold. */
     if (json_object_get(job, "message_count") != NULL)
         buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     if (jtree_get_u64(job, "held_message_count", 0) > 0)
@@ -111,10 +112,11 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
         struct buf text = BUF_INIT;
         append_job_summary(job, /* draws_bar */ progress_line.is_terminal, &text);
 
-        /* A change of the state is shown at once; other changes of the text wait for the next redraw. */
+        /* client_line_set limits how often it prints. It gets the job's state so that it prints a new state at once. */
         client_line_set(&progress_line, jtree_get_text(job, "state", "?"), buf_string(&text));
         buf_done(&text);
 
+        /* Give up if the next poll would come after the deadline. Without --wait, there is no deadline. */
         if (ctl->flags.has_wait && clock_mono_ms() + pause_ms > deadline_ms) {
             client_line_end(&progress_line);
             code = ctl_fail(CTL_NOT_YET, "job %s is still running; to wait for it: lethectl job wait %s",
@@ -174,7 +176,8 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
     if (salt != NULL && *ret_job != NULL)
         json_object_set_new(*ret_job, "salt", jtree_text(salt));
 
-    /* If the first request got its reply, the job has started, and only the polling for its progress has failed. */
+    /* If start_reply is set, the job has started, and only the polling has failed. CTL_UNREACHABLE would tell the user
+     * that nothing was changed, and CTL_UNKNOWN that the start is in doubt, so replace these codes. */
     if (start_reply != NULL && (code == CTL_UNREACHABLE || code == CTL_UNKNOWN))
         code = ctl_fail(CTL_NOT_YET, "the job has begun, and may still run; to wait for it: lethectl job wait %s",
                         jtree_get_text(start_reply, "id", "?"));
@@ -195,7 +198,8 @@ static const char *result_of(const json_t *item)
     return jtree_get_text(item, "result", "unchecked");
 }
 
-/* Appends the nodes that have not done their part: "node 3 diverged, node 2 unchecked (it is down)". */
+/* Appends the nodes on which a job has not succeeded for one slot, such as "node 3 diverged, node 2 unchecked (it is
+ * down)", or "-" if there are none. Success is called "ok" in a check, and "applied" in a delete job. */
 static void append_unsuccessful_nodes(const json_t *nodes, struct buf *out)
 {
     size_t start = out->len;
@@ -218,6 +222,8 @@ static void add_slot_row(struct client_table *table, const json_t *item)
 {
     struct buf nodes = BUF_INIT, reason = BUF_INIT;
     append_unsuccessful_nodes(json_object_get(item, "nodes"), &nodes);
+
+    /* ctl_plain_reason returns a code that it does not know unchanged. Show such a code without its underscores. */
     ctl_append_code_with_spaces(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
 
     ctl_add_u64(table, item, "slot");
@@ -301,7 +307,8 @@ static void append_check_results(const json_t *items, bool is_wide, struct buf *
                slot_counts.unchecked);
 }
 
-/* Prints the results of a check. Returns CTL_OK only if it has slots, and all were compared and are equal. */
+/* Prints the results of a check. Returns CTL_REFUSED if a slot has diverged, and otherwise CTL_UNPROVEN if some slot
+ * was not compared or there are no results at all. */
 static int show_check(struct ctl *ctl, const json_t *job)
 {
     const json_t *items = json_object_get(job, "items");
@@ -418,7 +425,7 @@ static int fetch_job_pages(struct ctl *ctl, const char *path, uint64_t limit, js
     buf_append_string(&page_path, path);
 
     while (code == CTL_OK && page_path.len > 0 && json_array_size(jobs) < limit) {
-        json_t *page = NULL;
+        json_t *page = NULL; /* stays NULL after an error, and then reads as an empty last page */
         code = ctl_get(ctl, buf_string(&page_path), &page);
         json_array_extend(jobs, json_object_get(page, "jobs"));
 

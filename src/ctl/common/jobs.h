@@ -10,12 +10,13 @@
  * id, and *ret_job stays NULL.
  * Returns the exit codes of ctl_job_follow, or CTL_NOT_YET if the servers stop answering after the job has started. */
 int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, json_t *body, json_t **ret_job);
-/* Shows the progress of the job at path until it ends, and sets *ret_job to the ended job, which the caller frees.
- * Returns CTL_NOT_YET if --wait runs out first. Prints an error and returns CTL_REFUSED if the job failed or was
- * cancelled. */
+/* Polls the job at the URL path `path`, and shows its progress until it ends. Then sets *ret_job to the job, which the
+ * caller frees. Returns CTL_OK if the job is done, and CTL_REFUSED if it has ended otherwise, such as by failing.
+ * *ret_job is left unchanged if a request fails, or if --wait runs out (CTL_NOT_YET). Prints errors. */
 int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job);
-/* Returns how far a job is, in percent. Returns 0 if the job does not run, or has no progress to show. A delete job
- * shows no progress while a node is down, although the other nodes delete the messages. */
+/* Converts the "progress" of a running job, a fraction from 0 to 1, to percent. Returns 0 if the job is not running or
+ * reports no progress. Callers should not display 0, because it need not mean that nothing was done: a delete job
+ * reports no progress while a node is down, although the other nodes delete the messages. */
 int ctl_job_percent(const json_t *job);
 
 /* Runs `job list`, which prints a table of the jobs. */

@@ -27,7 +27,8 @@ int ctl_parse_slot(const char *text, uint64_t *ret_slot)
 
 int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
 {
-    /* Text that has only digits, or that cannot be a name, must be an id. */
+    /* Text that has only digits is an id. Text that is neither an id nor a valid name gets its error from
+     * parse_number. */
     if (!name_is_valid(bytes_of_string(text)) || text[strspn(text, "0123456789")] == '\0')
         return parse_number("node", text, 1, UINT16_MAX, ret_id);
 
@@ -35,7 +36,7 @@ int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
      * root is NULL and the loop finds nothing. */
     json_t *root = NULL;
     int code = ctl_get(ctl, "/v1/admin/placement", &root);
-    *ret_id = 0;
+    *ret_id = 0; /* not found yet; ids begin at 1 */
     JTREE_EACH (node, json_object_get(root, "nodes")) {
         bool is_leaving = strcmp(jtree_get_text(node, "state", ""), "leaving") == 0;
         bool has_name = strcmp(jtree_get_text(node, "name", ""), text) == 0;

@@ -11,9 +11,10 @@
 const char *ctl_plain_reason(const char *code);
 /* Returns what a replica is doing, such as "copying everything" for the state "full". */
 const char *ctl_plain_replica_state(const char *code);
-/* Appends a code that is plain enough with spaces for its underscores, such as the kind of job "drain_node". */
+/* Appends a code with spaces in place of its underscores: "drain_node" becomes "drain node". */
 void ctl_append_code_with_spaces(const char *code, struct buf *out);
-/* Appends a server's text, with plain words in place of each reason in parentheses, like "(raft_log)". */
+/* Appends a server's text, and translates each known reason code that stands in parentheses: "node 3 (node_down)"
+ * becomes "node 3 (it is down)". */
 void ctl_append_with_plain_reasons(const char *text, struct buf *out);
 /* Adds "node 3 (it is down)" to a list with commas, unless the list has this item. */
 void ctl_append_node_reason(uint64_t node, const char *code, struct buf *list);
