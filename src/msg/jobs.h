@@ -33,10 +33,10 @@ bool msg_has_running_erasure(struct msg *msg);
 
 /* Finds the log index to which the floor should rise to remove old jobs. It looks at a limited number of the ended jobs
  * whose last change is in (floor, max_index], in the order of these changes. A job is old if that change was before
- * young_ms. The search stops at the first job that has changed between young_ms and now_ms.
+ * cutoff_ms. The search stops at the first job that has changed between cutoff_ms and now_ms.
  * Sets *ret to the changed_index of the last old job; 0: there is none. Errors: those of the store */
 MUST_USE enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index,
-                                    uint64_t young_ms, uint64_t now_ms, uint64_t *ret);
+                                    uint64_t cutoff_ms, uint64_t now_ms, uint64_t *ret);
 
 /* Finds the first ended job whose last change is in (floor, max_index], and is not recorded as purged everywhere. Sets
  * *ret to the log index of that change, or to 0. Errors: those of the store */
@@ -45,9 +45,9 @@ MUST_USE enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t
 
 struct msg_awaited_query {
     uint32_t slot;
-    uint64_t floor, max_index; /* the search covers (floor, max_index] */
-    uint64_t front;            /* no delete record is at or below this log index */
-    struct msg_period recent;  /* a proof of this period is recent */
+    uint64_t floor, max_index;   /* the search covers (floor, max_index] */
+    uint64_t no_records_through; /* no delete record is at or below this log index */
+    struct msg_period recent;    /* a proof of this period is recent */
 };
 struct msg_awaited {
     uint64_t index; /* 0: there is none */
@@ -61,9 +61,9 @@ MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_que
 
 struct msg_kept_query {
     uint32_t slot;
-    uint64_t floor, max_index; /* the search is for a last change in (floor, max_index] */
-    uint64_t covered;          /* a job that has changed after this log index is kept */
-    struct msg_period awaited; /* so is a job that began in this period */
+    uint64_t floor, max_index;        /* the search is for a last change in (floor, max_index] */
+    uint64_t polled_index;            /* a job that has changed after this log index is kept */
+    struct msg_period awaited_period; /* so is a job that began in this period */
 };
 /* Finds the first ended job that is kept because another slot may need it. Sets *ret to the log index of its last
  * change, or to 0. Errors: those of the store */
@@ -82,8 +82,8 @@ struct msg_unproven {
     /* The log index of the first such entry above proven.applied and .purged; 0: none. If its record may be gone,
      * `unpurged` is proven.purged + 1. */
     uint64_t unapplied, unpurged;
-    uint64_t unerased; /* proven.erased + 1 if an erasure waits for its proof; otherwise 0 */
-    uint64_t job_ms;   /* since when the first job that has changed above proven.applied waits; 0: none */
+    uint64_t unerased;             /* proven.erased + 1 if an erasure waits for its proof; otherwise 0 */
+    uint64_t job_waiting_since_ms; /* since when the first job that has changed above proven.applied waits; 0: none */
 };
 /* Tells the leader of a slot what it still has to prove. Finds the first delete, or end of a job, that is not known to
  * be applied on all nodes, and the first that is not known to be purged on all. Also reports whether an erasure waits

@@ -146,7 +146,7 @@ static bool keeps_jobs_of_others(struct world *world, slot_id slot)
 /* Whether an ended job in (floor, max_index] stays for another slot. The records after it then stay too. */
 static bool keeps_job_for_others(struct machine *machine, slot_id slot, uint64_t floor, uint64_t max_index)
 {
-    const struct msg_kept_query any_job = {.slot = slot, .floor = floor, .max_index = max_index, .covered = 0};
+    const struct msg_kept_query any_job = {.slot = slot, .floor = floor, .max_index = max_index, .polled_index = 0};
     uint64_t job;
     if (msg_find_kept_job(machine->msg, &any_job, &job) != OK || job == 0)
         return false;

@@ -37,7 +37,7 @@ enum { OTHERS_AFTER_CANCEL_MAX = 16 };
  * this adds the later ones from the delete log. It also raises item->last_index, the log index that consumers must
  * confirm. cancel_index is UINT64_MAX to read the whole rest of the log, or the log index at which the job was
  * cancelled, to stop soon after that. */
-static enum err add_latest_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
+static enum err add_uncounted_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
 {
     uint64_t counted_index = job_counted_index(item->log_index, item->last_index);
     struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL,
@@ -139,7 +139,7 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
     if (err == OK) {
         *ret = item_from_row(slot, &row);
         if (counts_deletes)
-            err = add_latest_deletes(source, /* cancel_index: none */ UINT64_MAX, ret);
+            err = add_uncounted_deletes(source, /* cancel_index: none */ UINT64_MAX, ret);
         if (err != OK)
             why_set(why, err, "cannot read the delete log of slot %u", slot);
     }
@@ -206,7 +206,7 @@ struct job_page_search {
     uint32_t capacity, examined_count;
     struct page_candidate *candidates; /* owned */
     uint32_t candidates_count, candidates_capacity;
-    enum err err; /* the first error of describe_job */
+    enum err describe_err; /* the first error of describe_job */
 };
 
 /* Whether the job is confirmed by all consumers of the query whose filters can match its channels. */
@@ -225,7 +225,7 @@ static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_de
 }
 
 /* Converts the row of a job to an item of the answer, and for an ended job adds how far it is proven and confirmed.
- * The item borrows the row's strings. The error of a failed read is stored in listing->err. */
+ * The item borrows the row's strings. The error of a failed read is stored in listing->describe_err. */
 static struct msg_delete_job describe_job(struct job_page_search *listing, const struct row_delete_job *row)
 {
     struct msg_delete_job item = item_from_row(listing->source.slot, row);
@@ -238,8 +238,8 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
         item.is_old = row->ended_index <= listing->floor.requested;
 
         /* is_confirmed needs the job's channel, to tell which consumers the job concerns. */
-        if (listing->err == OK)
-            listing->err = find_recorded_channel(listing->source, &item);
+        if (listing->describe_err == OK)
+            listing->describe_err = find_recorded_channel(listing->source, &item);
         item.is_confirmed = is_confirmed(listing->query, &item);
     }
     return item;
@@ -275,7 +275,7 @@ static enum err list_with_ids(struct job_page_search *listing)
          * query for several jobs stops soon after each cancellation. */
         bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
         if (!delete_job_is_finished(row->state))
-            err = add_latest_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
+            err = add_uncounted_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
     }
     return err;
 }
@@ -290,7 +290,7 @@ static enum err list_running(struct job_page_search *listing)
 }
 
 /* Whether a job that was found for the current page really belongs to the list that the query asks for. */
-static bool is_listed(struct job_page_search *listing, const struct row_delete_job *row)
+static bool belongs_to_list(struct job_page_search *listing, const struct row_delete_job *row)
 {
     const struct msg_jobs_query *query = listing->query;
     if (query->operator_name.len > 0 && !bytes_is_equal(query->operator_name, row->origin.operator_name))
@@ -311,11 +311,12 @@ static bool is_listed(struct job_page_search *listing, const struct row_delete_j
     }
 }
 
-/* Returns whether the page can examine another job. If not, sets `more` in the answer. */
-static bool check_page_has_room(struct job_page_search *listing)
+/* Call it when another job is waiting to be examined. If the page has reached one of its limits, returns true, and
+ * marks the answer as having a further page. */
+static bool end_page_if_full(struct job_page_search *listing)
 {
     listing->ret->more = listing->ret->count == MSG_JOBS_PAGE_MAX || listing->examined_count == EXAMINED_MAX;
-    return !listing->ret->more;
+    return listing->ret->more;
 }
 
 /* Adds a job to the page if it belongs to the list. In any case, the next page continues below its place. */
@@ -323,7 +324,7 @@ static void add_job_if_listed(struct job_page_search *listing, struct row_delete
 {
     listing->examined_count++;
     listing->ret->last = place;
-    if (is_listed(listing, &row)) {
+    if (belongs_to_list(listing, &row)) {
         job_copy_strings(listing->source.arena, &row);
         add_item(listing, &row);
     }
@@ -336,7 +337,7 @@ static enum err list_newest(struct job_page_search *listing)
     struct job_source source = listing->source;
     struct store_iter *iter =
         store_iter_delete_jobs_before(source.store, source.snapshot, source.slot, listing->query->below.major);
-    while (store_iter_next(iter) && check_page_has_room(listing)) {
+    while (store_iter_next(iter) && !end_page_if_full(listing)) {
         const struct row_delete_job *row = store_iter_delete_job(iter);
         add_job_if_listed(listing, *row, (struct msg_job_place){row->log_index, 0});
     }
@@ -441,7 +442,7 @@ static enum err list_outstanding(struct job_page_search *listing)
         struct row_delete_job row;
         if (i > 0 && candidate->log_index == candidate[-1].log_index)
             continue; /* two indexes have offered the job */
-        if (!check_page_has_room(listing))
+        if (end_page_if_full(listing))
             break;
 
         err = store_get_delete_job(source.store, source.snapshot, source.slot, candidate->log_index, &value, &row);
@@ -529,7 +530,8 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     struct row_applied applied;
     struct msg_delete_jobs found = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    struct job_page_search listing = {{msg->store, snapshot, query->slot, arena}, query, .ret = &found};
+    struct job_page_search listing = {
+        .source = {msg->store, snapshot, query->slot, arena}, .query = query, .ret = &found};
 
     enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
     if (err == OK)
@@ -539,7 +541,7 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     if (err == OK)
         err = list_jobs(&listing);
     if (err == OK)
-        err = listing.err;
+        err = listing.describe_err; /* describe_job cannot return its errors, so it leaves them here */
     store_snapshot_free(msg->store, snapshot);
 
     if (err != OK)
@@ -560,7 +562,7 @@ struct blocked_users_page {
 
 /* The store_job_visitor of msg_list_blocks: adds the user that a job blocks to the page. The index is sorted by
  * user. */
-static bool add_blocked(void *arg, const struct job_entry *entry)
+static bool add_blocked_user(void *arg, const struct job_entry *entry)
 {
     struct blocked_users_page *page = arg;
     if (page->count > 0 && bytes_is_equal(page->users[page->count - 1], entry->name))
@@ -580,7 +582,7 @@ enum err msg_list_blocks(struct msg *msg, uint32_t slot, struct bytes after, uin
 
     struct blocked_users_page page = {arena, arena_alloc(arena, limit * sizeof(*page.users)), .limit = (uint32_t)limit};
     enum err err =
-        store_visit_jobs(msg->store, /* snapshot */ NULL, slot, jobs_blocking_after(after), add_blocked, &page);
+        store_visit_jobs(msg->store, /* snapshot */ NULL, slot, jobs_blocking_after(after), add_blocked_user, &page);
     if (err != OK)
         return why_set(why, err, "cannot read the blocked users of slot %u", slot);
 
@@ -626,36 +628,36 @@ static enum err walk_ended(struct ended_walk walk, uint64_t changed_after)
 
 /* The search of msg_find_old_jobs. last_old_index is its result. */
 struct old_jobs {
-    uint64_t max_index, young_ms, now_ms;
+    uint64_t max_index, cutoff_ms, now_ms;
     uint64_t last_old_index;
     uint32_t examined_count;
 };
 
 /* The visitor of msg_find_old_jobs, which looks for the log index up to which ended jobs are old enough to be removed.
  * It gets the jobs in the log order of their last changes, and acts on the time of that change:
- * - before young_ms: the job is old, and last_old_index advances to it;
- * - from young_ms to now_ms: the job is young and must stay, so the walk stops;
+ * - before cutoff_ms: the job is old, and last_old_index advances to it;
+ * - from cutoff_ms to now_ms: the job is young and must stay, so the walk stops;
  * - after now_ms: a clock was wrong. Stopping would keep all later jobs until that time, so the walk goes on. */
-static bool note_if_old(void *arg, const struct row_delete_job *row)
+static bool advance_over_old_job(void *arg, const struct row_delete_job *row)
 {
     struct old_jobs *old = arg;
-    bool is_young = row->changed_ms >= old->young_ms && row->changed_ms <= old->now_ms;
+    bool is_young = row->changed_ms >= old->cutoff_ms && row->changed_ms <= old->now_ms;
     if (is_young || row->changed_index > old->max_index)
         return false;
 
-    if (row->changed_ms < old->young_ms)
+    if (row->changed_ms < old->cutoff_ms)
         old->last_old_index = row->changed_index;
     old->examined_count++;
     return old->examined_count < EXAMINED_MAX;
 }
 
-enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t young_ms,
+enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t cutoff_ms,
                            uint64_t now_ms, uint64_t *ret)
 {
-    struct old_jobs old = {.max_index = max_index, .young_ms = young_ms, .now_ms = now_ms};
+    struct old_jobs old = {.max_index = max_index, .cutoff_ms = cutoff_ms, .now_ms = now_ms};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    enum err err =
-        walk_ended((struct ended_walk){{msg->store, snapshot, slot, .arena = NULL}, note_if_old, .arg = &old}, floor);
+    enum err err = walk_ended(
+        (struct ended_walk){{msg->store, snapshot, slot, .arena = NULL}, advance_over_old_job, .arg = &old}, floor);
     store_snapshot_free(msg->store, snapshot);
     *ret = old.last_old_index;
     return err;
@@ -701,10 +703,10 @@ enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, u
     return err;
 }
 
-/* The search of msg_find_kept_job. `found` is its result. */
+/* The search of msg_find_kept_job. found_index is its result. */
 struct kept_job {
     const struct msg_kept_query *query;
-    uint64_t found;
+    uint64_t found_index;
 };
 
 /* The visitor of msg_find_kept_job. entry->number is the job's changed_index. */
@@ -715,9 +717,9 @@ static bool stop_at_kept(void *arg, const struct job_entry *entry)
     if (entry->number > query->max_index)
         return false;
 
-    if (entry->number > query->covered || msg_period_has(query->awaited, entry->began_ms))
-        search->found = entry->number;
-    return search->found == 0;
+    if (entry->number > query->polled_index || msg_period_has(query->awaited_period, entry->began_ms))
+        search->found_index = entry->number;
+    return search->found_index == 0;
 }
 
 enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, uint64_t *ret)
@@ -725,7 +727,7 @@ enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, 
     struct kept_job search = {.query = query};
     enum err err = store_visit_jobs(msg->store, /* snapshot */ NULL, query->slot, jobs_changed_after(query->floor),
                                     stop_at_kept, &search);
-    *ret = search.found;
+    *ret = search.found_index;
     return err;
 }
 
@@ -760,8 +762,8 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
         err = find_unpurged_job(msg->store, query->slot, query->floor, &job);
 
     /* Find the first awaited delete or edit, if there is one before that job. Skip the part of the delete log that is
-     * known to have no records (up to query->front). */
-    uint64_t after_index = MAX(query->front, proven_long_ago.erased);
+     * known to have no records (up to query->no_records_through). */
+    uint64_t after_index = MAX(query->no_records_through, proven_long_ago.erased);
     uint64_t through_index = job.found_index != 0 ? job.found_index : query->max_index;
     uint64_t record_index = 0;
     if (err == OK)
@@ -778,42 +780,43 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
 }
 
 /* The first delete record or change of an ended job above a log index. */
-struct first_entry {
-    uint64_t index;        /* 0: there is none */
-    uint64_t job_ms;       /* since when the first job waits; 0: there is no such job */
-    uint64_t proven_index; /* that log index */
+struct first_unproven {
+    uint64_t index;                /* 0: there is none */
+    uint64_t job_waiting_since_ms; /* since when the first job waits; 0: there is no such job */
+    uint64_t proven_index;         /* that log index */
 };
 
-/* The visitor of find_first_above: notes the first ended job that has changed above first->proven_index, and stops. */
-static bool note_first_job(void *arg, const struct row_delete_job *row)
+/* The visitor of find_first_unproven: notes the first ended job that has changed above first->proven_index, and stops. */
+static bool stop_at_first_job(void *arg, const struct row_delete_job *row)
 {
-    struct first_entry *first = arg;
+    struct first_unproven *first = arg;
     first->index = row->changed_index;
 
-    /* job_ms tells since when the job has waited for a proof: normally since it began. But the row of a job whose end
+    /* job_waiting_since_ms tells since when the job has waited for a proof: normally since it began. But the row of a job whose end
      * was proven long ago can change again, for example when its user is unblocked. Counting from the beginning would
      * then report a wait of perhaps years, so count from that change. */
     uint64_t since_ms = row->ended_index > first->proven_index ? row->began_ms : row->changed_ms;
-    first->job_ms = MAX(since_ms, 1); /* 0 would mean that there is no job */
+    first->job_waiting_since_ms = MAX(since_ms, 1); /* 0 would mean that there is no job */
     return false;
 }
 
-/* Finds the first log entry above `index` that needs a proof. Two kinds of entries need one: a delete, and an entry
+/* Finds the first log entry above proven_index that needs a proof. Two kinds of entries need one: a delete, and an entry
  * that ends a job or changes an ended job. Sets ret->index to its log index, or to 0 if there is none. */
-static enum err find_first_above(struct job_source source, struct floor floor, uint64_t index, struct first_entry *ret)
+static enum err find_first_unproven(struct job_source source, struct floor floor, uint64_t proven_index,
+                                    struct first_unproven *ret)
 {
-    *ret = (struct first_entry){.proven_index = index};
-    if (index == UINT64_MAX)
-        return OK;
+    *ret = (struct first_unproven){.proven_index = proven_index};
+    if (proven_index == UINT64_MAX)
+        return OK; /* no entry is above it, and the + 1 below would overflow */
 
-    /* First look at the ended jobs. If one has changed above `index`, note_first_job sets ret->index. */
-    enum err err = walk_ended((struct ended_walk){source, note_first_job, .arg = ret}, index);
+    /* First look at the ended jobs. If one has changed above proven_index, stop_at_first_job sets ret->index. */
+    enum err err = walk_ended((struct ended_walk){source, stop_at_first_job, .arg = ret}, proven_index);
     if (err != OK)
         return err;
 
     /* Then look for a delete record that is earlier still. */
     uint64_t last_index = ret->index != 0 ? ret->index : UINT64_MAX;
-    uint64_t first_index = floor_skip_removed(floor, index) + 1;
+    uint64_t first_index = floor_skip_removed(floor, proven_index) + 1;
     struct store_iter *iter =
         store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, first_index, last_index);
     if (store_iter_next(iter))
@@ -823,21 +826,21 @@ static enum err find_first_above(struct job_source source, struct floor floor, u
 
 enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret)
 {
-    struct first_entry unapplied = {0}, unpurged = {0};
+    struct first_unproven unapplied = {0}, unpurged = {0};
     struct slot_state state = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     const struct job_source source = {msg->store, snapshot, slot, .arena = NULL};
 
     enum err err = slot_read_state(msg->store, snapshot, slot, &state, /* why */ NULL);
     if (err == OK)
-        err = find_first_above(source, state.floor, state.proven.applied, &unapplied);
+        err = find_first_unproven(source, state.floor, state.proven.applied, &unapplied);
 
     /* Normally the delete log shows the first unpurged delete. But if the floor has passed proven.purged, the records
      * between the two may be gone, and any of those entries may have been a delete. Then report the first of them. */
     if (state.floor.index > state.proven.purged)
         unpurged.index = state.proven.purged + 1;
     else if (err == OK)
-        err = find_first_above(source, state.floor, state.proven.purged, &unpurged);
+        err = find_first_unproven(source, state.floor, state.proven.purged, &unpurged);
     store_snapshot_free(msg->store, snapshot);
 
     /* erase_index is the log index up to which erasures are due to be purged. */
@@ -846,6 +849,6 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
                                  .unapplied = unapplied.index,
                                  .unpurged = unpurged.index,
                                  .unerased = has_unproven_erasure ? state.proven.erased + 1 : 0,
-                                 .job_ms = unapplied.job_ms};
+                                 .job_waiting_since_ms = unapplied.job_waiting_since_ms};
     return err;
 }

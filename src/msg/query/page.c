@@ -40,15 +40,15 @@ struct pager {
     bool descending;
     uint64_t from, to; /* window; from > to: empty */
     uint64_t at;       /* next seq to examine */
-    bool ended;        /* `at` has left the window */
+    bool is_past_window;
     uint32_t limit;
     uint64_t bytes, max_bytes;
 
-    struct store_iter *deleted_ranges; /* owned */
+    struct store_iter *deleted_ranges_iter; /* owned */
     bool has_deleted_range;
-    struct range deleted_range; /* the next deleted range in page direction */
-    struct store_iter *rows;    /* owned; opened with the first message */
-    bool must_seek;             /* `rows` must seek to `at` before its next read */
+    struct range deleted_range;       /* the next deleted range in page direction */
+    struct store_iter *messages_iter; /* owned; opened with the first message */
+    bool must_seek;                   /* messages_iter must seek to `at` before its next read */
 
     struct msg_message *messages;
     uint32_t messages_count, messages_capacity;
@@ -56,21 +56,21 @@ struct pager {
     uint32_t deleted_count, deleted_capacity, deleted_max;
     bool lists_damaged;
     struct range *damaged;
-    uint32_t damaged_count, damaged_capacity, damaged_seqs;
-    bool more;
+    uint32_t damaged_count, damaged_capacity, damaged_seqs_count;
+    bool has_next_page;
 };
 
 static void next_deleted_range(struct pager *pager)
 {
-    pager->has_deleted_range = store_iter_next(pager->deleted_ranges);
+    pager->has_deleted_range = store_iter_next(pager->deleted_ranges_iter);
     if (pager->has_deleted_range) {
-        const struct row_deleted *row = store_iter_deleted_row(pager->deleted_ranges);
+        const struct row_deleted *row = store_iter_deleted_row(pager->deleted_ranges_iter);
         pager->deleted_range = (struct range){row->start, row->end};
     }
 }
 
 /* Appends a range to the page's list of deleted seqs, unless it is empty. */
-static void list_unless_empty(struct pager *pager, struct range range)
+static void list_deleted_unless_empty(struct pager *pager, struct range range)
 {
     if (range.start > range.end)
         return;
@@ -105,23 +105,23 @@ static void list_deleted_in_window(struct pager *pager, struct range deleted_ran
         struct range gap = skipped_at(skipped, i);
         if (gap.end < start || gap.start > end)
             continue;
-        list_unless_empty(pager, (struct range){start, gap.start - 1});
+        list_deleted_unless_empty(pager, (struct range){start, gap.start - 1});
         start = gap.end + 1;
     }
-    list_unless_empty(pager, (struct range){start, end});
+    list_deleted_unless_empty(pager, (struct range){start, end});
 
     /* These parts ascend, but a descending pager keeps its whole list in descending order. */
     if (pager->descending && pager->deleted_count > first_new + 1)
         reverse_ranges(pager->deleted + first_new, pager->deleted_count - first_new);
 }
 
-/* Moves pager->at to the seq that follows `seq` in page direction. Sets `ended` instead if `seq` is the last of the
+/* Moves pager->at to the seq that follows `seq` in page direction. Sets is_past_window instead if `seq` is the last of the
  * window. */
 static void step_past(struct pager *pager, uint64_t seq)
 {
     uint64_t last = pager->descending ? pager->from : pager->to;
     if (seq == last) {
-        pager->ended = true;
+        pager->is_past_window = true;
         return;
     }
     pager->at = pager->descending ? seq - 1 : seq + 1;
@@ -153,30 +153,31 @@ static bool skip_deleted_range(struct pager *pager)
     return true;
 }
 
-/* Moves the ascending iterator pager->rows to the message at pager->at, and opens it if necessary. That seq is not
+/* Moves the ascending iterator pager->messages_iter to the message at pager->at, and opens it if necessary. That seq is not
  * deleted, so a missing row is ERR_CORRUPT. */
 static enum err seek_message(struct pager *pager, struct why *why)
 {
-    bool is_new_iter = pager->rows == NULL;
+    bool is_new_iter = pager->messages_iter == NULL;
     const struct view *view = pager->view;
     if (is_new_iter)
-        pager->rows = store_iter_messages(view->store, view->snapshot, view->slot, view->channel, pager->at, pager->to,
-                                          /* descending */ false);
+        pager->messages_iter =
+            store_iter_messages(view->store, view->snapshot, view->slot, view->channel, pager->at, pager->to,
+                                /* descending */ false);
     else if (pager->must_seek)
-        store_iter_seek(pager->rows, pager->at);
+        store_iter_seek(pager->messages_iter, pager->at);
     pager->must_seek = false;
 
-    bool has_row = store_iter_next(pager->rows);
-    if (has_row && store_iter_number(pager->rows) != pager->at) {
+    bool has_row = store_iter_next(pager->messages_iter);
+    if (has_row && store_iter_number(pager->messages_iter) != pager->at) {
         /* The rows of deleted messages can still be in the store, and the step may have landed on one. Seek to the
          * wanted seq. */
-        store_iter_seek(pager->rows, pager->at);
-        has_row = store_iter_next(pager->rows);
+        store_iter_seek(pager->messages_iter, pager->at);
+        has_row = store_iter_next(pager->messages_iter);
     }
 
     if (!has_row) {
-        enum err err = store_iter_done(pager->rows);
-        pager->rows = NULL;
+        enum err err = store_iter_done(pager->messages_iter);
+        pager->messages_iter = NULL;
         /* The damage may be in a deleted message that the iterator had to step over, and not in the wanted one. So
          * retry once with a new iterator, which starts right at pager->at. */
         if (err == ERR_CORRUPT && !is_new_iter)
@@ -184,13 +185,13 @@ static enum err seek_message(struct pager *pager, struct why *why)
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);
     }
 
-    if (store_iter_number(pager->rows) != pager->at)
+    if (store_iter_number(pager->messages_iter) != pager->at)
         return view_fault(pager->view, ERR_CORRUPT, "a message", pager->at, why);
     return OK;
 }
 
 /* Adds the message at pager->at. Sets *ret_is_full and adds nothing if it exceeds max_bytes. */
-static enum err take_message(struct pager *pager, bool *ret_is_full, struct why *why)
+static enum err add_message_if_it_fits(struct pager *pager, bool *ret_is_full, struct why *why)
 {
     struct view *view = pager->view;
     struct row_message looked_up;
@@ -206,7 +207,7 @@ static enum err take_message(struct pager *pager, bool *ret_is_full, struct why 
         enum err err = seek_message(pager, why);
         if (err != OK)
             return err;
-        row = store_iter_message(pager->rows);
+        row = store_iter_message(pager->messages_iter);
     }
 
     /* The first message is taken at any size, so that a reader always makes progress. */
@@ -246,10 +247,10 @@ static enum err skip_damaged_seq(struct pager *pager)
         }
         pager->damaged[pager->damaged_count++] = (struct range){seq, seq};
     }
-    pager->damaged_seqs++;
+    pager->damaged_seqs_count++;
 
-    enum err err = store_iter_done(pager->rows);
-    pager->rows = NULL;
+    enum err err = store_iter_done(pager->messages_iter);
+    pager->messages_iter = NULL;
     step_past(pager, seq);
     return err == ERR_CORRUPT ? OK : err; /* the page now reports that damage */
 }
@@ -257,12 +258,12 @@ static enum err skip_damaged_seq(struct pager *pager)
 /* Visits the seqs of the window in page direction, until the window ends or the page is full. */
 static enum err walk_window(struct pager *pager, struct why *why)
 {
-    pager->ended = pager->from > pager->to;
+    pager->is_past_window = pager->from > pager->to;
     pager->at = pager->descending ? pager->to : pager->from;
 
-    while (!pager->ended) {
+    while (!pager->is_past_window) {
         if (pager->deleted_count >= pager->deleted_max) {
-            pager->more = true;
+            pager->has_next_page = true;
             return OK;
         }
         if (skip_deleted_range(pager))
@@ -270,13 +271,13 @@ static enum err walk_window(struct pager *pager, struct why *why)
 
         /* pager->at is not deleted, so a message follows. Stop before it if the page has enough messages, or enough
          * damaged seqs (which use the same limit as deleted ranges). */
-        if (pager->messages_count == pager->limit || pager->damaged_seqs == MSG_PAGE_MAX_DELETED) {
-            pager->more = true;
+        if (pager->messages_count == pager->limit || pager->damaged_seqs_count == MSG_PAGE_MAX_DELETED) {
+            pager->has_next_page = true;
             return OK;
         }
 
         bool is_full = false;
-        enum err err = take_message(pager, &is_full, why);
+        enum err err = add_message_if_it_fits(pager, &is_full, why);
         if (err == ERR_CORRUPT && pager->lists_damaged) {
             err = skip_damaged_seq(pager);
             if (err == OK)
@@ -285,7 +286,7 @@ static enum err walk_window(struct pager *pager, struct why *why)
         if (err != OK)
             return err;
         if (is_full) {
-            pager->more = true;
+            pager->has_next_page = true;
             return OK;
         }
     }
@@ -294,16 +295,16 @@ static enum err walk_window(struct pager *pager, struct why *why)
 
 static void open_deleted_ranges(struct pager *pager)
 {
-    pager->deleted_ranges = rows_iter_deleted(view_rows(pager->view), pager->from, pager->to, pager->descending);
+    pager->deleted_ranges_iter = rows_iter_deleted(view_rows(pager->view), pager->from, pager->to, pager->descending);
     next_deleted_range(pager);
 }
 
 /* Closes the pager's iterators. Returns err if it is an error, otherwise the first error of an iterator. */
 static enum err close_iterators(struct pager *pager, enum err err, struct why *why)
 {
-    enum err rows_err = store_iter_done(pager->rows);
-    enum err ranges_err = store_iter_done(pager->deleted_ranges);
-    pager->rows = pager->deleted_ranges = NULL;
+    enum err rows_err = store_iter_done(pager->messages_iter);
+    enum err ranges_err = store_iter_done(pager->deleted_ranges_iter);
+    pager->messages_iter = pager->deleted_ranges_iter = NULL;
 
     if (err != OK)
         return err;
@@ -315,28 +316,29 @@ static enum err close_iterators(struct pager *pager, enum err err, struct why *w
 }
 
 /* Fills the page by one walk over the window, with iterators that are open only during this call. */
-static enum err run_pager(struct pager *pager, struct why *why)
+static enum err collect_page(struct pager *pager, struct why *why)
 {
     open_deleted_ranges(pager);
     return close_iterators(pager, walk_window(pager, why), why);
 }
 
-/* Finds the end of a descending page, by reading only deleted ranges. *ret_low is the lowest seq that the page covers.
- * *ret_next is the seq at which the next page starts, or 0 if this page reaches the end of the window. */
-static enum err find_descending_end(struct pager *pager, uint64_t *ret_low, uint64_t *ret_next, struct why *why)
+/* Finds the end of a descending page, by reading only deleted ranges. *ret_low_seq is the lowest seq that the page covers.
+ * *ret_next_page_seq is the seq at which the next page starts, or 0 if this page reaches the end of the window. */
+static enum err find_descending_end(struct pager *pager, uint64_t *ret_low_seq, uint64_t *ret_next_page_seq,
+                                    struct why *why)
 {
-    uint64_t high = pager->to; /* the page so far covers the seqs in (high, to] */
+    uint64_t next_seq = pager->to; /* the page so far covers the seqs in (next_seq, to] */
     uint64_t messages_left = pager->limit;
     uint32_t ranges_count = 0;
     open_deleted_ranges(pager);
 
-    while (high >= pager->from) {
+    while (next_seq >= pager->from) {
         /* A deleted range is listed, but does not count towards the limit of messages. */
-        if (pager->has_deleted_range && pager->deleted_range.end >= high) {
+        if (pager->has_deleted_range && pager->deleted_range.end >= next_seq) {
             if (ranges_count == pager->deleted_max)
                 break;
             ranges_count++;
-            high = MAX(pager->deleted_range.start, pager->from) - 1;
+            next_seq = MAX(pager->deleted_range.start, pager->from) - 1;
             next_deleted_range(pager);
             continue;
         }
@@ -345,29 +347,29 @@ static enum err find_descending_end(struct pager *pager, uint64_t *ret_low, uint
             break;
 
         /* All seqs down to the next deleted range are messages. Take as many as the limit allows. */
-        uint64_t below_messages_seq = pager->from - 1;
-        if (pager->has_deleted_range && pager->deleted_range.end > below_messages_seq)
-            below_messages_seq = pager->deleted_range.end;
-        uint64_t taken_count = MIN(high - below_messages_seq, messages_left);
+        uint64_t stop_seq = pager->from - 1;
+        if (pager->has_deleted_range && pager->deleted_range.end > stop_seq)
+            stop_seq = pager->deleted_range.end;
+        uint64_t taken_count = MIN(next_seq - stop_seq, messages_left);
         messages_left -= taken_count;
-        high -= taken_count;
+        next_seq -= taken_count;
     }
 
-    *ret_low = high + 1;
-    *ret_next = high >= pager->from ? high : 0;
+    *ret_low_seq = next_seq + 1;
+    *ret_next_page_seq = next_seq >= pager->from ? next_seq : 0;
     return close_iterators(pager, OK, why);
 }
 
 /* Fills a page with the newest messages of the window. Reading forwards is faster, so this finds the lowest seq of the
  * page and tries to read upwards from there. On return, pager->descending tells in which order the messages were
  * collected; the caller must put them in the order that it needs. */
-static enum err run_descending(struct pager *pager, struct why *why)
+static enum err collect_newest_page(struct pager *pager, struct why *why)
 {
-    uint64_t low_seq = 1, next_seq = 0;
+    uint64_t low_seq = 1, next_page_seq = 0;
     if (pager->from > pager->to)
         return OK;
 
-    enum err err = find_descending_end(pager, &low_seq, &next_seq, why);
+    enum err err = find_descending_end(pager, &low_seq, &next_page_seq, why);
     if (err != OK)
         return err;
 
@@ -376,18 +378,18 @@ static enum err run_descending(struct pager *pager, struct why *why)
     ascending_pager.descending = false;
     ascending_pager.from = low_seq;
     ascending_pager.deleted_max = UINT32_MAX; /* find_descending_end has already applied the limit */
-    err = run_pager(&ascending_pager, why);
+    err = collect_page(&ascending_pager, why);
     if (err != OK)
         return err;
 
     /* If the copy has stopped early, usually at max_bytes, it lacks the newest messages, which this page must have.
      * Discard it, and read downwards with the original pager. */
-    if (ascending_pager.more)
-        return run_pager(pager, why);
+    if (ascending_pager.has_next_page)
+        return collect_page(pager, why);
 
     /* The next page continues below this one, not where the ascending walk has ended. */
-    ascending_pager.more = next_seq != 0;
-    ascending_pager.at = next_seq;
+    ascending_pager.has_next_page = next_page_seq != 0;
+    ascending_pager.at = next_page_seq;
     *pager = ascending_pager;
     return OK;
 }
@@ -474,8 +476,8 @@ static void fill_page(const struct pager *pager, bool descending, struct msg_pag
         .damaged_count = pager->damaged_count,
         .first_seq = pager->view->first_seq,
         .last_seq = pager->view->last_seq,
-        .more = pager->more,
-        .next_seq = pager->more ? pager->at : 0,
+        .more = pager->has_next_page,
+        .next_seq = pager->has_next_page ? pager->at : 0,
         .applied_index = pager->view->applied.index,
     };
 }
@@ -527,7 +529,7 @@ enum err view_get_page(struct view *view, const struct msg_page_query *query, st
 
     enum err err = narrow_to_times(&pager, query, why);
     if (err == OK)
-        err = pager.descending ? run_descending(&pager, why) : run_pager(&pager, why);
+        err = pager.descending ? collect_newest_page(&pager, why) : collect_page(&pager, why);
     if (err == OK)
         fill_page(&pager, query->descending, ret);
     return err;

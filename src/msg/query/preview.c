@@ -160,23 +160,24 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_count
 static enum err find_first_remaining(const struct preview *preview, uint64_t *ret_seq, struct why *why)
 {
     const struct view *view = preview->view;
-    uint64_t candidate = view->first_seq;
+    uint64_t first_remaining_seq = view->first_seq;
     struct deleted_ranges deleted_ranges = {0}; /* an iterator; it may be closed without being opened */
 
     /* The first visible seq changes only if the delete reaches it. Otherwise nothing needs to be read. */
-    if (candidate != 0 && preview->ranges[0].start <= candidate)
+    if (first_remaining_seq != 0 && preview->ranges[0].start <= first_remaining_seq)
         open_deleted_ranges(preview, &deleted_ranges);
 
     /* Move past each range of the preview that covers the candidate, and past any already deleted range that follows
      * it. */
-    for (uint32_t i = 0; candidate != 0 && i < preview->count && preview->ranges[i].start <= candidate; i++) {
-        if (preview->ranges[i].end >= candidate)
-            candidate = preview->ranges[i].end + 1;
-        if (deleted_ranges_has(&deleted_ranges, candidate))
-            candidate = deleted_ranges.current.end + 1;
+    for (uint32_t i = 0;
+         first_remaining_seq != 0 && i < preview->count && preview->ranges[i].start <= first_remaining_seq; i++) {
+        if (preview->ranges[i].end >= first_remaining_seq)
+            first_remaining_seq = preview->ranges[i].end + 1;
+        if (deleted_ranges_has(&deleted_ranges, first_remaining_seq))
+            first_remaining_seq = deleted_ranges.current.end + 1;
     }
 
-    *ret_seq = candidate > view->last_seq ? 0 : candidate;
+    *ret_seq = first_remaining_seq > view->last_seq ? 0 : first_remaining_seq;
     return close_deleted_ranges(preview, &deleted_ranges, why);
 }
 
@@ -202,6 +203,7 @@ static struct delete_demand demand_of(const struct msg_delete_request *request, 
         return (struct delete_demand){.last_seq = request->before_ms == 0 ? 0 : last_seq,
                                       .before_ms = request->before_ms};
     case MSG_DELETE_RANGES:
+        /* The ranges ascend, so the last one has the highest seq. */
         last_seq = request->ranges_count == 0 ? 0 : MIN(last_seq, request->ranges[request->ranges_count - 1].end);
         break;
     case MSG_DELETE_ALL:

@@ -39,7 +39,7 @@ enum {
     CHANNEL_TTLS_MAX = 1000, /* the most ttl rows that one check of a channel handles */
     /* part of a call's limit on ttl rows that is reserved for each channel, so that one backlog cannot starve the
      * others */
-    TTLS_RESERVED = 8,
+    TTL_ROWS_RESERVED_PER_CHANNEL = 8,
     /* Larger deletes may be applied only in part (apply/delete.c), so the channel is then checked again at once. One
      * command completely applies up to WHOLE_DELETE_RANGES ranges without deleted seqs, or one range of up to
      * WHOLE_DELETE_SEQS seqs. */
@@ -84,7 +84,8 @@ static bool is_due_or_schedule(uint64_t now_ms, uint64_t timestamp_ms, uint64_t 
 
 /* Extends the planned delete up to through_seq, unless it already goes that far. is_size_limit: the reason is
  * max_messages or max_bytes. */
-static void plan_delete(struct limits_plan *plan, uint64_t through_seq, const char *reason, bool is_size_limit)
+static void extend_planned_delete(struct limits_plan *plan, uint64_t through_seq, const char *reason,
+                                  bool is_size_limit)
 {
     if (through_seq <= plan->through_seq)
         return;
@@ -113,7 +114,7 @@ static enum err plan_max_messages(struct limits_plan *plan, struct why *why)
 
     enum err err = view_find_nth_newest(plan->view, plan->limits.max_messages, &oldest_kept_seq, why);
     if (err == OK)
-        plan_delete(plan, oldest_kept_seq - 1, "max_messages", /* is_size_limit */ true);
+        extend_planned_delete(plan, oldest_kept_seq - 1, "max_messages", /* is_size_limit */ true);
     return err;
 }
 
@@ -140,10 +141,10 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &through_seq, why);
     /* The oldest message is either due or damaged. So if the search has found nothing, report it as damaged. After any
-     * error, through_seq is 0, and plan_delete does nothing. */
+     * error, through_seq is 0, and extend_planned_delete does nothing. */
     if (err == OK && through_seq == 0)
         err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
-    plan_delete(plan, through_seq, "max_age", /* is_size_limit */ false);
+    extend_planned_delete(plan, through_seq, "max_age", /* is_size_limit */ false);
     return err;
 }
 
@@ -300,7 +301,7 @@ static enum err plan_max_bytes(struct limits_plan *plan, struct why *why)
         return OK;
 
     enum err err = find_seq_that_frees(plan->view, bytes - plan->limits.max_bytes, &through_seq, &plan->due_ms, why);
-    plan_delete(plan, through_seq, "max_bytes", /* is_size_limit */ true);
+    extend_planned_delete(plan, through_seq, "max_bytes", /* is_size_limit */ true);
     return err;
 }
 
@@ -347,7 +348,7 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
     /* A channel that has had no new message for max_idle loses all its messages. That assumes that no message arrives
      * before the delete is applied, so record the last seq too. */
     if (is_idle(plan)) {
-        plan_delete(plan, view->last_seq, "max_idle", /* is_size_limit */ false);
+        extend_planned_delete(plan, view->last_seq, "max_idle", /* is_size_limit */ false);
         plan->planned_for.last_seq = view->last_seq;
         return OK;
     }
@@ -372,14 +373,14 @@ struct checker {
 };
 
 /* Appends a command to those of a channel, and returns the copy. */
-static struct command *add_command(struct checker *checker, struct msg_expired_channel *item, struct command command)
+static struct command *add_command(struct checker *checker, struct msg_expired_channel *result, struct command command)
 {
     enum { COMMANDS_MAX = 2 }; /* one for the limits, one for the ttls */
-    if (item->commands == NULL)
-        item->commands = arena_alloc(checker->arena, COMMANDS_MAX * sizeof(command));
-    assert(item->commands_count < COMMANDS_MAX);
-    item->commands[item->commands_count] = command;
-    return &item->commands[item->commands_count++];
+    if (result->commands == NULL)
+        result->commands = arena_alloc(checker->arena, COMMANDS_MAX * sizeof(command));
+    assert(result->commands_count < COMMANDS_MAX);
+    result->commands[result->commands_count] = command;
+    return &result->commands[result->commands_count++];
 }
 
 static struct delete_origin retention_origin(const char *reason)
@@ -389,20 +390,20 @@ static struct delete_origin retention_origin(const char *reason)
 }
 
 /* Adds a DELETE command for a copy of `ranges` to the commands of a channel, and returns the command. */
-static struct command *add_delete(struct checker *checker, struct msg_expired_channel *item, const struct range *ranges,
-                                  size_t count, const char *reason)
+static struct command *add_delete(struct checker *checker, struct msg_expired_channel *result,
+                                  const struct range *ranges, size_t count, const char *reason)
 {
     const void *ranges_copy = arena_copy(checker->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
-    return add_command(checker, item,
+    return add_command(checker, result,
                        (struct command){.kind = COMMAND_DELETE,
-                                        .delete_ = {.channel = item->due.channel,
+                                        .delete_ = {.channel = result->due.channel,
                                                     .ranges = ranges_copy,
                                                     .ranges_count = (uint32_t)count,
                                                     .origin = retention_origin(reason)}});
 }
 
 /* Adds the delete that the limits of the view's channel require, and sets the time of its next check. */
-static enum err check_limits(struct checker *checker, struct msg_expired_channel *item, struct retention limits,
+static enum err check_limits(struct checker *checker, struct msg_expired_channel *result, struct retention limits,
                              struct why *why)
 {
     struct view *view = &checker->view;
@@ -421,16 +422,16 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
     if (err != OK)
         return err;
 
-    item->due.due_ms = plan.due_ms;
+    result->due.due_ms = plan.due_ms;
     if (deletes_something(&plan)) {
         struct command *command =
-            add_delete(checker, item, &(struct range){view->first_seq, plan.through_seq}, /* count */ 1, plan.reason);
+            add_delete(checker, result, &(struct range){view->first_seq, plan.through_seq}, /* count */ 1, plan.reason);
         command->flags = COMMAND_PLANNED; /* it applies only if the channel still matches planned_for */
         command->delete_.planned_for = plan.planned_for;
 
         /* A large delete may be applied only in part, so check again at once. */
         if (plan.through_seq - view->first_seq >= WHOLE_DELETE_SEQS)
-            item->due.due_ms = 0;
+            result->due.due_ms = 0;
     }
     return OK;
 }
@@ -439,16 +440,16 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
 struct ttl_walk {
     struct checker *checker;
     struct msg_due *due;
-    struct range deleted; /* the deleted range that was found last */
-    struct ranges seqs;   /* of the expired messages */
-    bool is_due;          /* delete `seqs` now: one of them is past its grace period, or too many rows are waiting */
+    struct range last_deleted_range; /* the one that was found for an earlier row */
+    struct ranges expired_seqs;
+    bool must_delete_now; /* one of expired_seqs is past its grace period, or too many rows are waiting */
     uint32_t rows_handled;
     enum err err;
     struct why *why;
 };
 
 /* Adds a row of the ttl index to the command that removes stale rows. */
-static void drop_ttl(struct ttl_walk *walk, const struct row_ttl *row)
+static void add_ttl_row_to_drop(struct ttl_walk *walk, const struct row_ttl *row)
 {
     struct checker *checker = walk->checker;
     struct command_drop_ttls *drops = &checker->ret->drops;
@@ -460,7 +461,7 @@ static void drop_ttl(struct ttl_walk *walk, const struct row_ttl *row)
 }
 
 /* Called for each ttl row of a channel, earliest expiry first; returns false to stop. Collects the expired messages in
- * walk->seqs, for check_ttls to delete. Also lowers due->due_ms, the time of the channel's next check. */
+ * walk->expired_seqs, for check_ttls to delete. Also lowers due->due_ms, the time of the channel's next check. */
 static bool check_ttl_row(void *arg, const struct row_ttl *row)
 {
     struct ttl_walk *walk = arg;
@@ -481,7 +482,7 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     /* Stop if enough rows were handled, in this channel or in the whole call. Have the collected messages deleted now.
      * The due time is in the past, so the next check follows at once. */
     if (walk->rows_handled == CHANNEL_TTLS_MAX || checker->ttl_rows_handled >= checker->ttl_rows_max) {
-        walk->is_due = true;
+        walk->must_delete_now = true;
         due->due_ms = MIN(due->due_ms, row->expires_ms);
         return false;
     }
@@ -490,16 +491,18 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     checker->ttl_rows_handled++;
 
     /* The message may be gone already, because a delete leaves ttl rows behind. Then only the row must be dropped. To
-     * save a search, first try walk->deleted, the deleted range that was found for an earlier row. */
-    bool is_deleted = !checker->view.exists || (row->seq >= walk->deleted.start && row->seq <= walk->deleted.end);
+     * save a search, first try walk->last_deleted_range, the deleted range that was found for an earlier row. */
+    bool is_deleted = !checker->view.exists ||
+                      (row->seq >= walk->last_deleted_range.start && row->seq <= walk->last_deleted_range.end);
     if (!is_deleted)
-        walk->err = view_find_deleted_range(&checker->view, row->seq, &is_deleted, &walk->deleted, walk->why);
+        walk->err =
+            view_find_deleted_range(&checker->view, row->seq, &is_deleted, &walk->last_deleted_range, walk->why);
     if (is_deleted) {
-        drop_ttl(walk, row);
+        add_ttl_row_to_drop(walk, row);
     } else if (walk->err == OK) {
-        ranges_add(&walk->seqs, row->seq, row->seq);
+        ranges_add(&walk->expired_seqs, row->seq, row->seq);
         /* The collected messages are deleted together, as soon as one of them is past its grace period. */
-        walk->is_due |= is_due_or_schedule(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
+        walk->must_delete_now |= is_due_or_schedule(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
     }
     return walk->err == OK;
 }
@@ -507,46 +510,46 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
 /* Adds a delete for the messages of the view's channel whose ttl has expired, and lowers the time of its next check.
  * The ttl rows of these messages stay for now: if the delete failed, messages without them would never expire. A later
  * check drops the rows when it finds the messages deleted. */
-static enum err check_ttls(struct checker *checker, struct msg_expired_channel *item, struct why *why)
+static enum err check_ttls(struct checker *checker, struct msg_expired_channel *result, struct why *why)
 {
     const struct view *view = &checker->view;
-    struct ttl_walk walk = {.checker = checker, .due = &item->due, .why = why};
-    uint64_t from_ms = item->due.ttl_from_ms;
+    struct ttl_walk walk = {.checker = checker, .due = &result->due, .why = why};
+    uint64_t from_ms = result->due.ttl_from_ms;
 
     /* ttl_from_ms is a bookmark: the channel has no ttl row that expires earlier, so the walk begins there. Reset it,
      * so that check_ttl_row can lower it to the first row that it finds. If the walk fails, restore it. */
-    item->due.ttl_from_ms = MSG_NEVER;
-    ranges_init(&walk.seqs);
+    result->due.ttl_from_ms = MSG_NEVER;
+    ranges_init(&walk.expired_seqs);
     enum err err =
         store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, from_ms, check_ttl_row, &walk);
     err = err == OK ? walk.err : view_fault(view, err, "the index of ttls", /* seq */ 0, why);
     if (err != OK)
-        item->due.ttl_from_ms = from_ms;
+        result->due.ttl_from_ms = from_ms;
 
     /* Expired messages wait until the walk finds them due, so that one delete covers many. Those that it has collected
      * before an error are deleted too. */
-    if (walk.is_due && walk.seqs.count > 0)
-        add_delete(checker, item, walk.seqs.items, walk.seqs.count, DELETE_REASON_TTL);
+    if (walk.must_delete_now && walk.expired_seqs.count > 0)
+        add_delete(checker, result, walk.expired_seqs.items, walk.expired_seqs.count, DELETE_REASON_TTL);
 
     /* A delete with more than WHOLE_DELETE_RANGES ranges may be applied only in part. Have the channel checked again at
      * once, by making it due at a time in the past: the expiry of its first ttl row. */
-    if (walk.is_due && walk.seqs.count > WHOLE_DELETE_RANGES)
-        item->due.due_ms = MIN(item->due.due_ms, item->due.ttl_from_ms);
-    ranges_done(&walk.seqs);
+    if (walk.must_delete_now && walk.expired_seqs.count > WHOLE_DELETE_RANGES)
+        result->due.due_ms = MIN(result->due.due_ms, result->due.ttl_from_ms);
+    ranges_done(&walk.expired_seqs);
     return err;
 }
 
 /* Marks the channel as damaged if err is ERR_CORRUPT, so that the other channels are still checked. Returns any
  * other error. */
-static enum err tolerate_damage(struct msg_expired_channel *item, enum err err)
+static enum err tolerate_damage(struct msg_expired_channel *result, enum err err)
 {
-    item->is_damaged |= err == ERR_CORRUPT;
+    result->is_damaged |= err == ERR_CORRUPT;
     return err == ERR_CORRUPT ? OK : err;
 }
 
 /* Checks the limits and the ttls of the view's channel. Damaged rows that stop one of these two checks do not stop the
- * other. reads_ttls is false if the channel is known to have no ttl rows. */
-static enum err check_channel(struct checker *checker, struct msg_expired_channel *item, bool reads_ttls,
+ * other. may_have_ttl_rows is false if the channel is known to have no ttl rows. */
+static enum err check_channel(struct checker *checker, struct msg_expired_channel *result, bool may_have_ttl_rows,
                               struct why *why)
 {
     const struct view *view = &checker->view;
@@ -558,21 +561,22 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
     struct retention limits = retention_of(&checker->ret->rules, view->channel, own_limits(&view->row));
     enum err err = OK;
     if (view->exists && !retention_is_none(&limits))
-        err = tolerate_damage(item, check_limits(checker, item, limits, why));
-    if (!reads_ttls)
-        item->due.ttl_from_ms = MSG_NEVER; /* there is no ttl row at which the next check could begin */
+        err = tolerate_damage(result, check_limits(checker, result, limits, why));
+    if (!may_have_ttl_rows)
+        result->due.ttl_from_ms = MSG_NEVER; /* there is no ttl row at which the next check could begin */
     else if (err == OK)
-        err = tolerate_damage(item, check_ttls(checker, item, why));
+        err = tolerate_damage(result, check_ttls(checker, result, why));
 
     /* If this check has produced commands, check again after MSG_AGAIN_MS, to see what they have left. But if the
      * channel is due already, this check has left work undone, and the next one must not wait. */
-    if (item->commands_count > 0 && item->due.due_ms > checker->query->now_ms)
-        item->due.due_ms = checker->query->now_ms + MSG_AGAIN_MS;
+    if (result->commands_count > 0 && result->due.due_ms > checker->query->now_ms)
+        result->due.due_ms = checker->query->now_ms + MSG_AGAIN_MS;
     return err;
 }
 
 /* Appends a channel to the result, with no check due so far. ttl_from_ms: no ttl row of the channel expires earlier. */
-static struct msg_expired_channel *add_item(struct checker *checker, struct channel channel, uint64_t ttl_from_ms)
+static struct msg_expired_channel *add_channel_to_result(struct checker *checker, struct channel channel,
+                                                         uint64_t ttl_from_ms)
 {
     struct msg_expired *ret = checker->ret;
     if (ret->count == checker->capacity)
@@ -585,13 +589,14 @@ static struct msg_expired_channel *add_item(struct checker *checker, struct chan
 
 /* The next channel of the scan that has rows in the ttl index. For the channels before it, the scan need not open a ttl
  * iterator. */
-struct next_ttls {
+struct ttl_lookahead {
     enum err err; /* ERR_NOT_FOUND: there is none. After other errors, the ttls of every channel are read */
     struct channel channel;
 };
 
 /* Sets *ret to the first channel after `after` that has rows in the ttl index. An error is left in ret->err. */
-static void find_next_ttls(const struct view *view, struct channel after, struct arena *arena, struct next_ttls *ret)
+static void find_next_channel_with_ttls(const struct view *view, struct channel after, struct arena *arena,
+                                        struct ttl_lookahead *ret)
 {
     ret->err = store_next_ttl_channel(view->store, view->snapshot, view->slot, after, arena, &ret->channel);
 }
@@ -606,7 +611,7 @@ static bool sorts_before(struct channel a, struct channel b)
 
 /* Returns whether the view's channel may have rows in the ttl index. *next is the next channel that has some; once the
  * view has reached it, this finds the one after it. So call it for the channels in ascending order. */
-static bool may_have_ttls(const struct view *view, struct arena *arena, struct next_ttls *next)
+static bool may_have_ttls(const struct view *view, struct arena *arena, struct ttl_lookahead *next)
 {
     struct channel channel = view->channel;
     /* ERR_NOT_FOUND: no further channel has such rows. After any other error, each one may. */
@@ -615,7 +620,7 @@ static bool may_have_ttls(const struct view *view, struct arena *arena, struct n
     if (sorts_before(channel, next->channel))
         return false;
 
-    find_next_ttls(view, channel, arena, next);
+    find_next_channel_with_ttls(view, channel, arena, next);
     return true;
 }
 
@@ -627,20 +632,21 @@ static enum err scan_channels(struct checker *checker, struct why *why)
     struct msg_expired *ret = checker->ret;
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot, CHANNEL_TYPE_ANY, BYTES_NONE,
                                                   checker->query->after);
-    store_iter_skip_damaged(iter);   /* store_iter_done still reports the damage */
-    struct next_ttls next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
-    find_next_ttls(view, checker->query->after, checker->arena, &next_with_ttls);
+    store_iter_skip_damaged(iter);       /* store_iter_done still reports the damage */
+    struct ttl_lookahead next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
+    find_next_channel_with_ttls(view, checker->query->after, checker->arena, &next_with_ttls);
 
     enum err err = OK;
     for (uint32_t channels_read = 1; err == OK && store_iter_next(iter); channels_read++) {
-        struct msg_expired_channel *item = add_item(checker, store_iter_channel(iter), /* ttl_from_ms */ 0);
-        view->channel = item->due.channel;
+        struct msg_expired_channel *result =
+            add_channel_to_result(checker, store_iter_channel(iter), /* ttl_from_ms */ 0);
+        view->channel = result->due.channel;
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
-        err = check_channel(checker, item, may_have_ttls(view, checker->arena, &next_with_ttls), why);
+        err = check_channel(checker, result, may_have_ttls(view, checker->arena, &next_with_ttls), why);
 
         /* Keep the channel in the result only if it will need a check, or is damaged. */
-        if (item->due.due_ms == MSG_NEVER && !item->is_damaged)
+        if (result->due.due_ms == MSG_NEVER && !result->is_damaged)
             ret->count--;
 
         /* Stop when this scan has read SCAN_READS_MAX channels, or has kept SCAN_CHECKS_MAX of them. The result already
@@ -670,16 +676,17 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
 
     err = rules_read(view->store, view->snapshot, view->slot, arena, &ret->rules, why);
     for (uint32_t i = 0; err == OK && i < query->count; i++) {
-        struct msg_expired_channel *item =
-            add_item(&checker, query->channels[i].channel, query->channels[i].ttl_from_ms);
+        struct msg_expired_channel *result =
+            add_channel_to_result(&checker, query->channels[i].channel, query->channels[i].ttl_from_ms);
 
         /* One call handles at most DROP_TTLS_MAX ttl rows in all, because the stale ones must fit into one command.
          * Reserve some of these for the channels that follow, so that a channel with a backlog cannot starve them. */
         uint32_t later_channels = query->count - 1 - i;
-        uint32_t reserved_rows = MIN(later_channels * TTLS_RESERVED, DROP_TTLS_MAX / 2);
+        uint32_t reserved_rows = MIN(later_channels * TTL_ROWS_RESERVED_PER_CHANNEL, DROP_TTLS_MAX / 2);
         checker.ttl_rows_max = DROP_TTLS_MAX - reserved_rows;
-        err = view_move_to_channel(view, item->due.channel, why);
-        err = err == OK ? check_channel(&checker, item, /* reads_ttls */ true, why) : tolerate_damage(item, err);
+        err = view_move_to_channel(view, result->due.channel, why);
+        err = err == OK ? check_channel(&checker, result, /* may_have_ttl_rows */ true, why)
+                        : tolerate_damage(result, err);
     }
 
     if (err == OK && query->scans)
@@ -749,9 +756,9 @@ struct lift_count {
     const struct msg_rules_query *query;
     struct arena *arena;
     struct msg_rules *ret;
-    struct selection filter; /* of the hold */
-    struct holds others;     /* the holds that stay */
-    uint32_t ttl_rows_read;  /* by this query, in all channels */
+    struct selection filter;  /* of the hold */
+    struct holds other_holds; /* the holds that stay */
+    uint32_t ttl_rows_read;   /* by this query, in all channels */
 };
 
 /* The expired ttls of one channel. */
@@ -759,9 +766,9 @@ struct ttl_count {
     struct lift_count *lift;
     uint64_t through_seq; /* the limits delete the messages up to this seq, so they are counted already */
     uint64_t messages;
-    uint64_t last_ms;     /* when the previous row expires */
-    uint64_t stop_ms;     /* when the first row that was left for the next query expires; 0: there is none */
-    struct range deleted; /* the deleted range that was found last */
+    uint64_t previous_expires_ms;
+    uint64_t resume_from_ms;         /* when the first row that was left for the next query expires; 0: there is none */
+    struct range last_deleted_range; /* the one that was found for an earlier row */
     enum err err;
     struct why *why;
 };
@@ -775,43 +782,45 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     if (row->expires_ms >= lift->query->now_ms)
         return false;
 
-    /* A query reads about SCAN_READS_MAX rows. The next one continues with all rows that expire at stop_ms or later. A
+    /* A query reads about SCAN_READS_MAX rows. The next one continues with all rows that expire at resume_from_ms or later. A
      * stop between two rows with the same time would count the first of them twice, so go on until the time changes. */
-    if (lift->ttl_rows_read >= SCAN_READS_MAX && row->expires_ms != count->last_ms) {
-        count->stop_ms = row->expires_ms;
+    if (lift->ttl_rows_read >= SCAN_READS_MAX && row->expires_ms != count->previous_expires_ms) {
+        count->resume_from_ms = row->expires_ms;
         return false;
     }
     lift->ttl_rows_read++;
-    count->last_ms = row->expires_ms;
+    count->previous_expires_ms = row->expires_ms;
 
     /* The messages up to through_seq were already counted for the channel's limits. A deleted message can still have a
      * ttl row, and must not count either. Try the deleted range of an earlier row first, to save a search. */
-    bool is_excluded =
-        row->seq <= count->through_seq || (row->seq >= count->deleted.start && row->seq <= count->deleted.end);
+    bool is_excluded = row->seq <= count->through_seq ||
+                       (row->seq >= count->last_deleted_range.start && row->seq <= count->last_deleted_range.end);
     if (!is_excluded)
-        count->err = view_find_deleted_range(lift->view, row->seq, &is_excluded, &count->deleted, count->why);
+        count->err =
+            view_find_deleted_range(lift->view, row->seq, &is_excluded, &count->last_deleted_range, count->why);
     count->messages += !is_excluded;
     return count->err == OK;
 }
 
 /* For the dry run of lifting a hold: counts in lift->ret the messages of the view's channel that its limits and ttls
- * would then delete. The channel row must be loaded. reads_ttls is false if the channel is known to have no ttl rows. A
+ * would then delete. The channel row must be loaded. may_have_ttl_rows is false if the channel is known to have no ttl rows. A
  * channel with many ttl rows takes several queries: `resume` is zero in the first, and then says where to continue. */
-static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, struct msg_ttl_place resume,
+static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_rows, struct msg_ttl_place resume,
                                      struct why *why)
 {
     struct view *view = lift->view;
     struct msg_rules *counts = lift->ret;
 
     /* Nothing changes for a channel that the hold does not cover, or that another hold covers too. */
-    if (!selection_has_channel(&lift->filter, view->channel) || holds_covering(&lift->others, view->channel) != NULL)
+    if (!selection_has_channel(&lift->filter, view->channel) ||
+        holds_covering(&lift->other_holds, view->channel) != NULL)
         return OK;
 
     struct limits_plan plan = {.view = view,
                                .now_ms = lift->query->now_ms,
                                .limits = retention_of(&counts->rules, view->channel, own_limits(&view->row)),
                                .restored_ms = counts->rules.restored_ms};
-    if (retention_is_none(&plan.limits) && !reads_ttls)
+    if (retention_is_none(&plan.limits) && !may_have_ttl_rows)
         return OK;
 
     /* Count what the limits delete. If this query resumes the channel, the first query has counted that already. */
@@ -826,7 +835,7 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
 
     /* Add the messages with an expired ttl among those that the limits keep. */
     struct ttl_count expired = {.lift = lift, .through_seq = plan.through_seq, .why = why};
-    if (err == OK && reads_ttls && plan.through_seq < view->last_seq) {
+    if (err == OK && may_have_ttl_rows && plan.through_seq < view->last_seq) {
         err = store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, resume.from_ms, count_ttl,
                                &expired);
         err = err == OK ? expired.err : view_fault(view, err, "the index of ttls", /* seq */ 0, why);
@@ -840,7 +849,7 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     if (messages > 0 && !resume.is_counted)
         counts->channels++;
     counts->ttl_place =
-        (struct msg_ttl_place){.from_ms = expired.stop_ms, .is_counted = resume.is_counted || messages > 0};
+        (struct msg_ttl_place){.from_ms = expired.resume_from_ms, .is_counted = resume.is_counted || messages > 0};
     return err;
 }
 
@@ -854,8 +863,8 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     struct bytes prefix = filter->channel_id.len > 0 ? filter->channel_id : filter->channel_prefix;
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot,
                                                   type_filter_get(filter->channel_type), prefix, lift->query->after);
-    struct next_ttls next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
-    find_next_ttls(view, lift->query->after, lift->arena, &next_with_ttls);
+    struct ttl_lookahead next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
+    find_next_channel_with_ttls(view, lift->query->after, lift->arena, &next_with_ttls);
 
     enum err err = OK;
     for (uint32_t channels_read = 1; err == OK && /* not stopped */ ret->next.id.len == 0 && store_iter_next(iter);
@@ -892,7 +901,7 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
                               .arena = arena,
                               .ret = ret,
                               .filter = hold_filter(&holds->items[hold_index]),
-                              .others = holds_without(holds, hold_index, arena)};
+                              .other_holds = holds_without(holds, hold_index, arena)};
     bool resumes_channel = query->ttl_place.from_ms != 0 && query->after.id.len > 0;
     if (!resumes_channel)
         return count_lifted_channels(&lift, why);
@@ -901,7 +910,8 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
      * channel. The next one continues in it or after it, so ret->next stays the same. */
     ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
     enum err err = view_move_to_channel(view, query->after, why);
-    return err == OK && view->exists ? count_lifted_channel(&lift, /* reads_ttls */ true, query->ttl_place, why) : err;
+    return err == OK && view->exists ? count_lifted_channel(&lift, /* may_have_ttl_rows */ true, query->ttl_place, why)
+                                     : err;
 }
 
 enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query, struct arena *arena,

@@ -38,13 +38,13 @@ struct selected_search {
     struct msg_message *messages; /* the growing array to which the answer for the current channel points */
     struct range *ranges;         /* likewise */
     uint32_t messages_capacity, ranges_capacity;
-    uint64_t rows; /* the messages and channels examined so far */
+    uint64_t examined_rows; /* the messages and channels examined so far */
     uint64_t selected_count;
     uint64_t answer_bytes;    /* the size of the messages that were copied into the answer */
     bool lists_channels_only; /* list the selected channels only, without reading messages */
 };
 
-/* Makes a new iterator continue after damaged rows if the query asks for that. Returns iter; close it with end_iter. */
+/* Makes a new iterator continue after damaged rows if the query asks for that. Returns iter; close it with close_iter_allowing_damage. */
 static struct store_iter *skip_damage_if_query_asks(const struct selected_search *walk, struct store_iter *iter)
 {
     if (walk->query->skips_damaged)
@@ -53,7 +53,7 @@ static struct store_iter *skip_damage_if_query_asks(const struct selected_search
 }
 
 /* Closes an iterator. With skips_damaged, a damaged row is noted in the answer, and is no error. */
-static enum err end_iter(const struct selected_search *walk, struct store_iter *iter)
+static enum err close_iter_allowing_damage(const struct selected_search *walk, struct store_iter *iter)
 {
     enum err err = store_iter_done(iter);
     bool is_skipped = err == ERR_CORRUPT && walk->query->skips_damaged;
@@ -63,13 +63,13 @@ static enum err end_iter(const struct selected_search *walk, struct store_iter *
 
 /* Whether the query has reached its limit on examined rows, selected messages or bytes. In the query, 0 means the
  * default, or for `limit` no limit. */
-static bool is_full(const struct selected_search *walk)
+static bool has_reached_limit(const struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
     uint64_t rows_max = query->rows_max == 0 ? ROWS_DEFAULT : query->rows_max;
     uint64_t max_bytes = query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes;
     bool is_at_limit = query->limit != 0 && walk->selected_count >= query->limit;
-    return walk->rows >= rows_max || is_at_limit || walk->answer_bytes >= max_bytes;
+    return walk->examined_rows >= rows_max || is_at_limit || walk->answer_bytes >= max_bytes;
 }
 
 /* Whether a message is too new for the query. All later messages of its channel are then too new as well. */
@@ -81,7 +81,7 @@ static bool is_too_new(const struct msg_selection_query *query, const struct row
 }
 
 /* Adds seq to the channel's ranges. Returns false if that would need more ranges than one delete can have. */
-static bool add_range(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq)
+static bool add_seq_to_ranges(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq)
 {
     struct range *last = channel->ranges_count == 0 ? NULL : &walk->ranges[channel->ranges_count - 1];
     if (last != NULL && last->end + 1 == seq) {
@@ -107,7 +107,7 @@ static bool add_message(struct selected_search *walk, struct msg_selected_channe
 {
     /* The ranges are what a job will delete, so a channel under a legal hold gets none. Its messages still count. */
     bool wants_ranges = walk->query->wants == MSG_SELECTED_RANGES && !channel->is_held;
-    if (wants_ranges && !add_range(walk, channel, seq))
+    if (wants_ranges && !add_seq_to_ranges(walk, channel, seq))
         return false;
 
     if (walk->query->wants == MSG_SELECTED_MESSAGES) {
@@ -188,7 +188,7 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
         bool is_selected = walk->users == NULL || map_find(walk->users, row->body.from_uid) != NULL;
 
         /* If the answer has no room for this message, stop. The next query begins with it. */
-        ret->more = is_full(walk);
+        ret->more = has_reached_limit(walk);
         if (!ret->more && is_selected)
             ret->more = !add_message(walk, &channel, store_iter_number(iter), row);
         if (ret->more) {
@@ -196,7 +196,7 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
             ret->next_seq = store_iter_number(iter);
             break;
         }
-        walk->rows++;
+        walk->examined_rows++;
     }
 
     if (channel.count > 0)
@@ -204,7 +204,7 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
 
     /* An error in reading the messages comes first. The deleted ranges have only made the search faster, so their error
      * is ignored if it is ERR_CORRUPT. */
-    err = end_iter(walk, iter);
+    err = close_iter_allowing_damage(walk, iter);
     enum err ranges_err = deleted_ranges_close(&deleted_ranges);
     return err == OK && ranges_err != ERR_CORRUPT ? ranges_err : err;
 }
@@ -231,7 +231,7 @@ static enum err count_if_held_and_empty(struct selected_search *walk, struct cha
 static enum err visit_channel(struct selected_search *walk, struct channel channel, uint64_t first_seq)
 {
     struct msg_selected *ret = walk->ret;
-    walk->rows++; /* count the channel as a row, because visiting it takes time even if it has no messages */
+    walk->examined_rows++; /* count the channel as a row, because visiting it takes time even if it has no messages */
 
     bool is_selected = selection_has_channel(&walk->query->selection, channel);
     enum err err = OK;
@@ -246,7 +246,7 @@ static enum err visit_channel(struct selected_search *walk, struct channel chann
 
     /* walk_messages sets `more` if the answer fills up in the middle of a channel. If it is full only now, the next
      * query must begin with the following channel. Express that as "in this channel, after all its messages". */
-    if (!ret->more && is_full(walk)) {
+    if (!ret->more && has_reached_limit(walk)) {
         ret->more = true;
         ret->next = channel;
         ret->next_seq = MSG_SEQ_MAX;
@@ -275,30 +275,30 @@ static enum err walk_all_channels(struct selected_search *walk)
     enum err err = OK;
     while (err == OK && !walk->ret->more && store_iter_next(iter))
         err = visit_channel(walk, copy_iter_channel(walk, iter), /* first_seq */ 1);
-    enum err iter_err = end_iter(walk, iter);
+    enum err iter_err = close_iter_allowing_damage(walk, iter);
     return err == OK ? iter_err : err;
 }
 
 /* The channels in which one user has written. */
-struct user_rows {
+struct user_cursor {
     struct store_iter *iter; /* owned; NULL: no row is left */
     struct channel channel;  /* of the current row; borrowed from iter */
     uint64_t first_seq;
 };
 
 /* Moves to the user's next channel. After the last one, closes the iterator. */
-static enum err next_user_row(const struct selected_search *walk, struct user_rows *rows)
+static enum err next_user_row(const struct selected_search *walk, struct user_cursor *cursor)
 {
     struct bytes unused_uid;
-    if (store_iter_next(rows->iter)) {
-        const struct row_user_channel *row = store_iter_user_channel_row(rows->iter, &unused_uid);
-        rows->first_seq = row->first_seq;
-        rows->channel = store_iter_channel(rows->iter);
+    if (store_iter_next(cursor->iter)) {
+        const struct row_user_channel *row = store_iter_user_channel_row(cursor->iter, &unused_uid);
+        cursor->first_seq = row->first_seq;
+        cursor->channel = store_iter_channel(cursor->iter);
         return OK;
     }
 
-    enum err err = end_iter(walk, rows->iter);
-    rows->iter = NULL;
+    enum err err = close_iter_allowing_damage(walk, cursor->iter);
+    cursor->iter = NULL;
     return err;
 }
 
@@ -311,16 +311,16 @@ static bool sorts_before(struct channel a, struct channel b)
 }
 
 /* Returns the user whose current channel comes first; NULL if all rows were read. */
-static const struct user_rows *user_with_lowest_channel(const struct user_rows *users, uint32_t count)
+static const struct user_cursor *user_with_lowest_channel(const struct user_cursor *users, uint32_t count)
 {
-    const struct user_rows *first = NULL;
-    for (const struct user_rows *at = users; at < users + count; at++) {
+    const struct user_cursor *lowest = NULL;
+    for (const struct user_cursor *at = users; at < users + count; at++) {
         if (at->iter == NULL)
             continue;
-        if (first == NULL || sorts_before(at->channel, first->channel))
-            first = at;
+        if (lowest == NULL || sorts_before(at->channel, lowest->channel))
+            lowest = at;
     }
-    return first;
+    return lowest;
 }
 
 /* Visits the channels in which the selection's users have written, in ascending order. It merges the user rows of
@@ -328,7 +328,7 @@ static const struct user_rows *user_with_lowest_channel(const struct user_rows *
 static enum err walk_channels_of_users(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
-    struct user_rows *users = alloc_array(map_count(walk->users), sizeof(*users));
+    struct user_cursor *users = alloc_array(map_count(walk->users), sizeof(*users));
     uint32_t count = 0;
     enum err err = OK;
 
@@ -344,12 +344,12 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     /* Each round takes the lowest channel at which any iterator stands, and advances all iterators that stand there. It
      * then reads that channel from the earliest message of those users. */
     while (err == OK && !walk->ret->more) {
-        const struct user_rows *first = user_with_lowest_channel(users, count);
-        if (first == NULL)
+        const struct user_cursor *lowest = user_with_lowest_channel(users, count);
+        if (lowest == NULL)
             break;
 
-        struct channel channel = copy_iter_channel(walk, first->iter);
-        uint64_t first_seq = first->first_seq;
+        struct channel channel = copy_iter_channel(walk, lowest->iter);
+        uint64_t first_seq = lowest->first_seq;
         for (uint32_t i = 0; err == OK && i < count; i++) {
             if (users[i].iter != NULL && channel_is_equal(users[i].channel, channel)) {
                 first_seq = MIN(first_seq, users[i].first_seq);
@@ -361,7 +361,7 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     }
 
     for (uint32_t i = 0; i < count; i++) {
-        enum err iter_err = end_iter(walk, users[i].iter);
+        enum err iter_err = close_iter_allowing_damage(walk, users[i].iter);
         if (err == OK)
             err = iter_err;
     }

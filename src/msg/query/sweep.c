@@ -41,10 +41,10 @@ struct swept_channel {
     uint8_t type;
     struct window_row **candidates; /* owned, with the rows */
     uint32_t candidates_count, capacity;
-    struct map *unseen;     /* owned; from_uid -> candidate, for those of whom no message was found */
-    uint64_t next_seq;      /* none of `unseen` has a message below this seq */
-    uint32_t visited_count; /* the last command has covered this many candidates, from the end of the array */
-    bool is_left_out;       /* nothing can be done in this channel, or a row of it is damaged */
+    struct map *unseen_candidates; /* owned; from_uid -> candidate, for those of whom no message was found */
+    uint64_t next_seq;             /* none of unseen_candidates has a message below this seq */
+    uint32_t unconfirmed_count;    /* the last command has covered this many candidates, from the end of the array */
+    bool is_left_out;              /* nothing can be done in this channel, or a row of it is damaged */
 };
 
 struct msg_sweep {
@@ -71,7 +71,7 @@ static struct channel channel_name(const struct swept_channel *channel)
 }
 
 /* Whether the next row of the window belongs to the current channel. */
-static bool has_row_of_channel(const struct msg_sweep *sweep)
+static bool window_has_row_of_channel(const struct msg_sweep *sweep)
 {
     const struct window_row *next = window_peek(&sweep->window);
     return next != NULL && channel_is_equal(next->channel, channel_name(&sweep->current));
@@ -81,7 +81,7 @@ static bool has_row_of_channel(const struct msg_sweep *sweep)
  * first seq of the candidates. */
 static void begin_channel(struct swept_channel *channel, struct channel name)
 {
-    *channel = (struct swept_channel){.type = name.type, .unseen = map_new(), .next_seq = MSG_SEQ_MAX};
+    *channel = (struct swept_channel){.type = name.type, .unseen_candidates = map_new(), .next_seq = MSG_SEQ_MAX};
     buf_append_bytes(&channel->id, name.id);
 }
 
@@ -91,21 +91,22 @@ static void end_channel(struct swept_channel *channel)
     for (uint32_t i = 0; i < channel->candidates_count; i++)
         free(channel->candidates[i]);
     free(channel->candidates);
-    map_free(channel->unseen, NULL);
+    map_free(channel->unseen_candidates, NULL);
     buf_done(&channel->id);
     *channel = (struct swept_channel){0};
 }
 
 /* ---- stage 1: the candidates ------------------------------------------------------------------ */
 
-/* Sets *ret to whether the user row of `sender` is a candidate. There are two kinds:
+/* Finds out whether the user row of `sender` is a candidate. There are two kinds:
  * - A row that is not idle, if the user's first message is deleted. The user may have no message left.
  * - An idle row that has waited long enough to be removed: it was marked at or before the log index removable_index. */
-static enum err check_candidate(struct step *step, const struct window_row *sender, uint64_t removable_index, bool *ret)
+static enum err check_candidate(struct step *step, const struct window_row *sender, uint64_t removable_index,
+                                bool *ret_is_candidate)
 {
     struct view *view = &step->view;
     const struct row_user_channel *user_row = &sender->row;
-    *ret = false;
+    *ret_is_candidate = false;
 
     /* The purpose of removing a user row is to hide that the user has written in the channel. If the channel's id
      * contains the user's name, as in "dm-ann-bob", that hides nothing. So the row stays. */
@@ -113,14 +114,14 @@ static enum err check_candidate(struct step *step, const struct window_row *send
         return OK;
 
     if (user_row->is_idle) {
-        *ret = user_row->idle_index <= removable_index;
+        *ret_is_candidate = user_row->idle_index <= removable_index;
         return OK;
     }
 
     /* What remains is to find out whether the user's first message is deleted. The channel's metadata (view->row) often
      * tells that without a read. All messages from seq 1 to first_deleted_end are deleted. */
     if (user_row->first_seq <= view->row.first_deleted_end) {
-        *ret = true;
+        *ret_is_candidate = true;
         return OK;
     }
     /* view->row.last_seq was the channel's last seq when the metadata was written, and every delete writes it. So a
@@ -132,8 +133,8 @@ static enum err check_candidate(struct step *step, const struct window_row *send
     step->work += LOOKUP_WORK;
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, user_row->first_seq,
                                      &view->scratch, /* ret, unused */ &(struct row_message){0});
-    *ret = err == ERR_NOT_FOUND;
-    return *ret ? OK : err;
+    *ret_is_candidate = err == ERR_NOT_FOUND;
+    return *ret_is_candidate ? OK : err;
 }
 
 /* Adds `sender` to the unseen candidates, and takes ownership of it. Lowers next_seq, so that stage 2 reads all seqs at
@@ -143,7 +144,7 @@ static void add_candidate(struct swept_channel *channel, struct window_row *send
     channel->candidates =
         alloc_grow(channel->candidates, channel->candidates_count, &channel->capacity, sizeof(struct window_row *));
     channel->candidates[channel->candidates_count++] = sender;
-    map_put(channel->unseen, sender->from_uid, sender);
+    map_put(channel->unseen_candidates, sender->from_uid, sender);
     channel->next_seq = MIN(channel->next_seq, sender->row.first_seq);
 }
 
@@ -155,8 +156,8 @@ static enum err choose_candidates(struct step *step)
     bool has_removable_index = false;
     enum err err = OK;
 
-    for (; err == OK && step->work < STEP_WORK && has_row_of_channel(sweep); step->work++) {
-        struct window_row *sender = window_take(&sweep->window);
+    for (; err == OK && step->work < STEP_WORK && window_has_row_of_channel(sweep); step->work++) {
+        struct window_row *sender = window_pop(&sweep->window);
 
         /* An idle row may be removed only if it was marked at or before the log index removable_index. That index is
          * the same for the whole channel and costs a read, so find it when the first idle row turns up. */
@@ -180,9 +181,9 @@ static enum err choose_candidates(struct step *step)
 /* ---- stage 2: the messages -------------------------------------------------------------------- */
 
 /* Stage 2: reads the channel's messages from next_seq on. A candidate who has sent one of them must keep the user row,
- * and is removed from `unseen`. Stops when `unseen` is empty, at the step's work limit, or after the channel's last
+ * and is removed from unseen_candidates. Stops when unseen_candidates is empty, at the step's work limit, or after the channel's last
  * message. Only in the last case is *ret_is_at_end true. */
-static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
+static enum err strike_out_seen_senders(struct step *step, bool *ret_is_at_end)
 {
     struct swept_channel *channel = &step->sweep->current;
     const struct view *view = &step->view;
@@ -192,13 +193,13 @@ static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
                                                   channel->next_seq, MSG_SEQ_MAX, /* descending */ false);
 
     *ret_is_at_end = false;
-    while (step->work < STEP_WORK && map_count(channel->unseen) > 0) {
+    while (step->work < STEP_WORK && map_count(channel->unseen_candidates) > 0) {
         *ret_is_at_end = !deleted_ranges_next_message(&deleted, iter, &channel->next_seq);
         if (*ret_is_at_end)
             break;
 
         const struct message_body *message = &store_iter_message(iter)->body;
-        (void)map_remove(channel->unseen, message->from_uid);
+        (void)map_remove(channel->unseen_candidates, message->from_uid);
         step->work += 1 + message->payload.len / PAYLOAD_BYTES_PER_WORK;
     }
     step->work += 2 * LOOKUP_WORK; /* for the two iterators */
@@ -212,7 +213,7 @@ static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
 /* Stage 3: builds one DROP_SENDERS command in step->ret. Stage 2 has read the channel to its end, so the candidates
  * that are still unseen have no message. The owner of the sweep submits the command, and calls msg_sweep_confirm if it
  * succeeds. Only that call removes the candidates from their array, so a failed command can be built again. */
-static enum err list_candidates(struct step *step)
+static enum err build_drop_command(struct step *step)
 {
     struct msg_sweep *sweep = step->sweep;
     struct swept_channel *channel = &sweep->current;
@@ -228,7 +229,7 @@ static enum err list_candidates(struct step *step)
     while (visited_count < MIN(channel->candidates_count, (uint32_t)DROP_SENDERS_MAX)) {
         visited_count++;
         struct bytes name = channel->candidates[channel->candidates_count - visited_count]->from_uid;
-        if (map_find(channel->unseen, name) == NULL)
+        if (map_find(channel->unseen_candidates, name) == NULL)
             continue; /* stage 2 has found a message of this user */
 
         /* Check that the user row still exists. Since the window was filled, a request may have erased all traces of
@@ -243,7 +244,7 @@ static enum err list_candidates(struct step *step)
 
     step->ret->command = (struct command_drop_senders){view->channel, view->last_seq, sweep->users, users_count};
     step->work = STEP_WORK; /* ends the step, which can return only one command */
-    channel->visited_count = visited_count;
+    channel->unconfirmed_count = visited_count;
 
     /* If all were skipped, the owner has nothing to submit or to confirm. Remove the visited candidates now. */
     if (users_count == 0)
@@ -254,9 +255,9 @@ static enum err list_candidates(struct step *step)
 void msg_sweep_confirm(struct msg_sweep *sweep)
 {
     struct swept_channel *channel = &sweep->current;
-    for (; channel->visited_count > 0; channel->visited_count--) {
+    for (; channel->unconfirmed_count > 0; channel->unconfirmed_count--) {
         struct window_row *sender = channel->candidates[--channel->candidates_count];
-        (void)map_remove(channel->unseen, sender->from_uid);
+        (void)map_remove(channel->unseen_candidates, sender->from_uid);
         free(sender);
     }
 }
@@ -284,15 +285,15 @@ static enum err examine_channel(struct step *step)
         return err;
 
     /* Stage 2 needs all candidates. If the step has reached its limit in stage 1, the next one continues there. */
-    bool has_unexamined_rows = has_row_of_channel(step->sweep);
+    bool has_unexamined_rows = window_has_row_of_channel(step->sweep);
     if (has_unexamined_rows)
         return OK;
-    if (map_count(channel->unseen) == 0)
+    if (map_count(channel->unseen_candidates) == 0)
         return OK;
 
     bool is_at_end;
-    err = strike_out_senders(step, &is_at_end);
-    return err == OK && is_at_end ? list_candidates(step) : err;
+    err = strike_out_seen_senders(step, &is_at_end);
+    return err == OK && is_at_end ? build_drop_command(step) : err;
 }
 
 /* The main loop of a step. Takes the channels of the window through the three stages, one channel after the other,
@@ -305,13 +306,13 @@ static enum err examine_window(struct step *step)
 
     while (step->work < STEP_WORK) {
         /* If an earlier iteration has left the current channel out, discard its remaining rows. */
-        for (; channel->is_left_out && step->work < STEP_WORK && has_row_of_channel(sweep); step->work++)
-            free(window_take(&sweep->window));
+        for (; channel->is_left_out && step->work < STEP_WORK && window_has_row_of_channel(sweep); step->work++)
+            free(window_pop(&sweep->window));
 
         /* The current channel is finished when it has neither candidates nor rows in the window. Go on to the next. */
         bool has_current_channel = channel->id.len > 0;
-        bool has_candidates = has_current_channel && !channel->is_left_out && map_count(channel->unseen) > 0;
-        if (!has_candidates && !has_row_of_channel(sweep)) {
+        bool has_candidates = has_current_channel && !channel->is_left_out && map_count(channel->unseen_candidates) > 0;
+        if (!has_candidates && !window_has_row_of_channel(sweep)) {
             end_channel(channel);
             if (window_peek(&sweep->window) == NULL) {
                 /* The next step begins to fill a new window. If this was the last window, the sweep is done. */
@@ -363,7 +364,7 @@ enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct w
     *ret = (struct msg_swept){0};
 
     /* If the caller has not confirmed the last command, its candidates are listed again. */
-    sweep->current.visited_count = 0;
+    sweep->current.unconfirmed_count = 0;
 
     enum err err = sweep->window.is_filled ? examine_in_snapshot(sweep, ret)
                                            : window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK);

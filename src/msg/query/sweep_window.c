@@ -72,7 +72,7 @@ const struct window_row *window_peek(const struct sweep_window *window)
     return window->count == 0 ? NULL : window->heap[0];
 }
 
-struct window_row *window_take(struct sweep_window *window)
+struct window_row *window_pop(struct sweep_window *window)
 {
     assert(window->count > 0);
     struct window_row **heap = window->heap;
@@ -100,10 +100,10 @@ static void add_if_in_window(struct sweep_window *window, const struct window_ro
         return;
 
     if (window->count == window->rows_max) {
-        window->has_more = true;
+        window->needs_another_window = true;
         if (!sorts_before(row, window_peek(window)))
             return;
-        free(window_take(window));
+        free(window_pop(window));
     }
     heap_push(window, copy_row(row));
 }
@@ -131,9 +131,9 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
     window->read_count += count;
 
     /* Fewer rows than `limit` mean that the whole index has been read. If some rows did not fit into this window
-     * (has_more), remember its highest row: the next window takes only rows above it. */
+     * (needs_another_window), remember its highest row: the next window takes only rows above it. */
     window->is_filled = err == OK && count < limit;
-    if (window->is_filled && window->has_more)
+    if (window->is_filled && window->needs_another_window)
         replace_with_copy(&window->previous_highest, window_peek(window));
     return err;
 }
@@ -142,7 +142,7 @@ bool window_advance(struct sweep_window *window)
 {
     assert(window->is_filled);
     assert(window->count == 0);
-    if (!window->has_more)
+    if (!window->needs_another_window)
         return false;
 
     /* Each window costs a read of the whole index, which has read_count rows. If the index is large, enlarge the window
@@ -151,7 +151,7 @@ bool window_advance(struct sweep_window *window)
     free(window->last_read);
     window->last_read = NULL;
     window->read_count = 0;
-    window->is_filled = window->has_more = false;
+    window->is_filled = window->needs_another_window = false;
     return true;
 }
 

@@ -26,7 +26,7 @@ struct sweep_window {
     struct window_row *last_read; /* owned; the last row that the current pass has read. NULL: none */
     uint64_t read_count;          /* the rows that this pass has read */
     bool is_filled;               /* the pass has ended, so rows can be taken */
-    bool has_more;                /* the pass has left out rows for a later window */
+    bool needs_another_window;    /* the pass has left out rows for a later window */
 };
 
 /* Reads up to `limit` more rows of the index, and keeps those that belong in the window. Call it repeatedly until
@@ -36,7 +36,7 @@ MUST_USE enum err window_fill(struct sweep_window *window, struct store *store, 
  * user, so the rows of a channel follow each other. */
 const struct window_row *window_peek(const struct sweep_window *window);
 /* Removes the highest row from the window, which must not be empty, and returns it. The caller frees it. */
-struct window_row *window_take(struct sweep_window *window);
+struct window_row *window_pop(struct sweep_window *window);
 /* Begins the next window, after all rows were taken. Returns false if this was the last one. */
 bool window_advance(struct sweep_window *window);
 void window_done(struct sweep_window *window);

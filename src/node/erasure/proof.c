@@ -308,8 +308,8 @@ void proof_get_overdue(const struct group *group, struct node_metrics *ret)
 {
     const struct slot_proof *proof = proof_of(group);
 
-    /* job_ms is the cluster time since which a job has waited for that proof; 0: none waits. */
-    if (proof->cached.job_ms != 0)
+    /* job_waiting_since_ms is the cluster time since which a job has waited for that proof; 0: none waits. */
+    if (proof->cached.job_waiting_since_ms != 0)
         overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot,
-                      (int64_t)(node_time_ms(group->node) - proof->cached.job_ms), "replica_behind");
+                      (int64_t)(node_time_ms(group->node) - proof->cached.job_waiting_since_ms), "replica_behind");
 }

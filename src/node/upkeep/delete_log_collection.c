@@ -317,8 +317,11 @@ static enum err raise_past_excess(struct group *group, const struct bounds *boun
 static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, raft_index front, raft_index max_index,
                              struct msg_awaited *ret)
 {
-    const struct msg_awaited_query query = {
-        .slot = slot, .floor = floor, .max_index = max_index, .front = front, .recent = query_recent_proofs(node)};
+    const struct msg_awaited_query query = {.slot = slot,
+                                            .floor = floor,
+                                            .max_index = max_index,
+                                            .no_records_through = front,
+                                            .recent = query_recent_proofs(node)};
     return msg_find_awaited(node->msg, &query, ret);
 }
 

@@ -216,8 +216,8 @@ enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_in
     const struct msg_kept_query query = {.slot = group->slot,
                                          .floor = floor,
                                          .max_index = max_index,
-                                         .covered = poll->slots[group->slot].in_last_poll,
-                                         .awaited = poll->awaited};
+                                         .polled_index = poll->slots[group->slot].in_last_poll,
+                                         .awaited_period = poll->awaited};
     return msg_find_kept_job(group->node->msg, &query, ret);
 }
 

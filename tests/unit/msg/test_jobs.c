@@ -246,7 +246,8 @@ START_TEST(lists_have_the_unfinished_jobs)
         150 + 2);
     struct msg_unproven unproven;
     ck_assert_int_eq(msg_find_unproven(rig.msg, 0, &unproven), OK);
-    ck_assert(unproven.unapplied == ended[240] && unproven.unpurged == ended[130] && unproven.job_ms == 241);
+    ck_assert(unproven.unapplied == ended[240] && unproven.unpurged == ended[130] &&
+              unproven.job_waiting_since_ms == 241);
     (void)rig_check(&rig, 0);
     rig_close(&rig);
 }
@@ -393,7 +394,7 @@ START_TEST(a_cancelled_job_is_not_renewed)
     /* No alarm may say that the job has waited since it began. */
     struct msg_unproven unproven;
     ck_assert_int_eq(msg_find_unproven(rig.msg, 0, &unproven), OK);
-    ck_assert_uint_eq(unproven.job_ms, renewed_ms);
+    ck_assert_uint_eq(unproven.job_waiting_since_ms, renewed_ms);
     (void)rig_check(&rig, 0);
     rig_close(&rig);
 }
