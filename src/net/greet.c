@@ -91,32 +91,32 @@ static const char *address_of(const struct net *net, const char *name)
     return peer == NULL ? "" : peer->address;
 }
 
-/* Sets `why` for the case that the node called `found` is at `address`, where the node called `expected` should be.
+/* Sets `why` for the case that the node called found_name is at `address`, where the node called expected_name should be.
  * The advice depends on the probable cause:
- *   - `found` has no cluster yet (may_be_replacement), and no separate address is known for it: it is meant to replace
- *     `expected`.
- *   - The member table gives both the same address: `found` has already replaced `expected`.
+ *   - found_name has no cluster yet (may_be_replacement), and no separate address is known for it: it is meant to replace
+ *     expected_name.
+ *   - The member table gives both the same address: found_name has already replaced expected_name.
  *   - Otherwise, a configuration or DNS is wrong. */
-static void explain_address_conflict(const struct net *net, const char *found, const char *expected,
+static void explain_address_conflict(const struct net *net, const char *found_name, const char *expected_name,
                                      node_id expected_id, struct bytes address, bool may_be_replacement,
                                      struct why *why)
 {
-    const char *found_address = address_of(net, found), *expected_address = address_of(net, expected);
+    const char *found_address = address_of(net, found_name), *expected_address = address_of(net, expected_name);
     bool is_shared = found_address[0] != 0 && strcmp(found_address, expected_address) == 0;
     bool has_separate_address = found_address[0] != 0 && expected_address[0] != 0 && !is_shared;
 
     if (may_be_replacement && !has_separate_address) {
         (void)why_set(
             why, ERR_WRONG_IDENTITY,
-            "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'", found,
-            expected, expected, (unsigned)expected_id, found, (int)(MIN(address.len, SHOWN_ADDRESS_MAX_BYTES)),
-            (const char *)address.data);
+            "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'",
+            found_name, expected_name, expected_name, (unsigned)expected_id, found_name,
+            (int)(MIN(address.len, SHOWN_ADDRESS_MAX_BYTES)), (const char *)address.data);
     } else if (is_shared) {
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s now has the address of node %s", found, expected);
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s now has the address of node %s", found_name, expected_name);
     } else {
         (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %s is at the address of node %s: correct 'cluster.members', or wait for DNS", found,
-                      expected);
+                      "node %s is at the address of node %s: correct 'cluster.members', or wait for DNS", found_name,
+                      expected_name);
     }
 }
 
@@ -155,10 +155,10 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
     }
 
     /* If this node made the connection, the node that answers must be the one that it wanted to reach. */
-    bool is_blank = cluster_identity_is_none(&net->identity);
+    bool is_self_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
     if (expected != NULL && strcmp(sender, expected->name) != 0) {
-        bool may_be_replacement = is_peer_blank && !is_blank; /* an empty node answers in place of a member */
+        bool may_be_replacement = is_peer_blank && !is_self_blank; /* an empty node answers in place of a member */
         explain_address_conflict(net, sender, expected->name, expected->id, hello->peer_address, may_be_replacement,
                                  why);
         return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
@@ -166,7 +166,7 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
 
     /* Likewise, if the sender names the node that it wanted to reach, that must be this node. */
     if (hello->to_name[0] != 0 && strcmp(hello->to_name, self) != 0) {
-        bool may_be_replacement = is_blank && !is_peer_blank;
+        bool may_be_replacement = is_self_blank && !is_peer_blank;
         explain_address_conflict(net, self, hello->to_name, hello->to, bytes_of_string(net->peer_address),
                                  may_be_replacement, why);
         return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
@@ -220,7 +220,7 @@ static enum err check_cluster_identity(struct net *net, const struct hello *hell
  *
  * Also returns true if there is nothing to compare: no nonce is known, the peer has not restarted, or the HELLO's list
  * of recent starts does not reach back that far. */
-static bool has_last_seen_start(const struct net_peer *peer, uint64_t seen_boot, const struct hello *hello)
+static bool remembers_last_seen_start(const struct net_peer *peer, uint64_t seen_boot, const struct hello *hello)
 {
     if (!peer->has_nonce || hello->boot <= seen_boot)
         return true;
@@ -277,7 +277,7 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
     }
 
     /* An old copy may have been started so often that its counter has passed seen_boot. */
-    if (!has_last_seen_start(peer, seen_boot, hello)) {
+    if (!remembers_last_seen_start(peer, seen_boot, hello)) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s does not know its own start %" PRIu64
                       ": its data directory is an old copy; " DIRECTORY_ADVICE,
@@ -382,13 +382,13 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
 static enum err admit_non_member(struct net *net, const struct hello *hello, struct net_peer **ret_peer,
                                  struct why *why)
 {
-    bool is_blank = cluster_identity_is_none(&net->identity);
+    bool is_self_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
 
     /* If a sender without a cluster has the address of a member, the operator probably wants to replace that member.
      * Refuse it with a text that names the command for this. */
     const struct net_peer *replaced = find_peer_by_address(net, hello->peer_address);
-    if (is_peer_blank && !is_blank && replaced != NULL) {
+    if (is_peer_blank && !is_self_blank && replaced != NULL) {
         explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address,
                                  /* may_be_replacement */ true, why);
         return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
@@ -396,7 +396,7 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
 
     /* If both nodes have a cluster, it is the same one: check_cluster_identity has run before. net_add_newer_peer can
      * still return NULL, for example if too many such senders are connected. */
-    bool is_of_this_cluster = !is_blank && !is_peer_blank;
+    bool is_of_this_cluster = !is_self_blank && !is_peer_blank;
     *ret_peer = NULL;
     if (is_of_this_cluster)
         *ret_peer = net_add_newer_peer(net, hello);
@@ -430,9 +430,9 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
 
     /* Find the sender among the known peers, normally by its id. But a blank node (one without a cluster) does not know
      * the real ids yet. So if either side is blank, go by the name. */
-    bool is_blank = cluster_identity_is_none(&net->identity);
+    bool is_self_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
-    bool has_ids = !is_blank && !is_peer_blank;
+    bool has_ids = !is_self_blank && !is_peer_blank;
     struct net_peer *peer =
         has_ids ? net_find_peer(net, hello->node) : find_peer_by_name(net, hello->name, hello->incarnation);
     *ret_peer = peer;
@@ -474,7 +474,7 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
 
     /* Last, make sure that the sender has not lost data since this node saw it, and remember its current start for the
      * next handshake. This protects votes and log entries. A blank node has no part in either, so it skips this. */
-    if (is_blank)
+    if (is_self_blank)
         return OK;
     err = check_data_directory(net, peer, hello, why);
     return err == OK ? save_peer_start(net, peer, hello, why) : err;

@@ -15,7 +15,7 @@
  * epoll. Data that the socket does not take goes to the bufferevent, at most NET_AHEAD_BYTES plus one frame, so that
  * urgent frames can overtake the rest of the queue. With TLS everything goes through the bufferevent.
  *
- * The owner may close a link in its own callbacks. The link is then freed after the callback has returned (is_busy,
+ * The owner may close a link in its own callbacks. The link is then freed after the callback has returned (is_in_callback,
  * is_closed).
  *
  * Terms: A link is one such connection. A frame is the unit of data on it, and the HELLO is the first frame, in
@@ -65,14 +65,14 @@ static void link_destroy(struct net_link *link)
 /* Begins a callback. Until end_callback, closing the link does not free it. */
 static void begin_callback(struct net_link *link)
 {
-    assert(!link->is_busy && !link->is_closed);
-    link->is_busy = true;
+    assert(!link->is_in_callback && !link->is_closed);
+    link->is_in_callback = true;
 }
 
 /* Ends a callback, and frees the link if the callback closed it. Returns true if the link was freed. */
 static bool end_callback(struct net_link *link)
 {
-    link->is_busy = false;
+    link->is_in_callback = false;
     if (!link->is_closed)
         return false;
     link_destroy(link);
@@ -84,7 +84,7 @@ void net_link_free(struct net_link *link)
     if (link == NULL || link->is_closed)
         return;
     link->is_closed = true;
-    if (!link->is_busy)
+    if (!link->is_in_callback)
         link_destroy(link);
 }
 
@@ -93,14 +93,14 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
     if (link->is_closed)
         return;
 
-    /* The link must not be freed while a callback uses it. is_busy says that one is running, so set it for on_closed.
+    /* The link must not be freed while a callback uses it. is_in_callback says that one is running, so set it for on_closed.
      * If it was set before, an outer callback has called this function, and end_callback frees the link later. */
     link->is_closed = true;
-    bool was_busy = link->is_busy;
-    link->is_busy = true;
+    bool was_in_callback = link->is_in_callback;
+    link->is_in_callback = true;
     link->owner->on_closed(link, cause, why);
-    link->is_busy = was_busy;
-    if (!was_busy)
+    link->is_in_callback = was_in_callback;
+    if (!was_in_callback)
         link_destroy(link);
 }
 
@@ -169,7 +169,7 @@ static void handle_frames(struct net_link *link)
 }
 
 /* Records that data has arrived: restarts the timeout for silence, and updates the peer's statistics. */
-static void note_received(struct net_link *link, size_t bytes)
+static void record_received_bytes(struct net_link *link, size_t bytes)
 {
     link->heard_ms = clock_mono_ms();
     if (link->peer != NULL) {
@@ -188,7 +188,7 @@ static void close_after_socket_error(struct net_link *link, int error)
 
 /* Speeds up large transfers. on_read calls it when the socket probably has more data. libevent would read only 4 KiB
  * for each event, at the cost of three system calls. So this function reads the socket itself. */
-static void read_more(struct net_link *link)
+static void read_rest_of_socket(struct net_link *link)
 {
     /* With TLS, only libevent can decrypt the data. Make the loop poll again, so that libevent reads more before the
      * loop turns to other work. */
@@ -204,7 +204,7 @@ static void read_more(struct net_link *link)
         if (len < 0 && errno != EAGAIN && errno != EINTR) {
             close_after_socket_error(link, errno);
         } else if (len > 0) { /* 0 is the end of the stream, which libevent will report */
-            note_received(link, (size_t)len);
+            record_received_bytes(link, (size_t)len);
             frame_reader_feed(&link->reader, bytes_of(part, (size_t)len));
             handle_frames(link);
         }
@@ -223,10 +223,10 @@ static void on_read(struct bufferevent *bev, void *arg)
     struct evbuffer *input = bufferevent_get_input(bev);
     begin_callback(link);
 
-    note_received(link, evbuffer_get_length(input));
+    record_received_bytes(link, evbuffer_get_length(input));
 
     /* libevent reads at most LIBRARY_READ_BYTES at a time. If it got that much, the socket probably has more. */
-    bool has_more = link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
+    bool socket_may_have_more = link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
     if (link->state == NET_LINK_ENDING) /* ignore data after a refusal */
         (void)evbuffer_drain(input, evbuffer_get_length(input));
 
@@ -240,8 +240,8 @@ static void on_read(struct bufferevent *bev, void *arg)
         handle_frames(link);
     }
 
-    if (has_more)
-        read_more(link);
+    if (socket_may_have_more)
+        read_rest_of_socket(link);
     (void)end_callback(link);
 }
 
@@ -488,10 +488,10 @@ static bool write_direct_output(struct net_link *link)
  * sent. Returns the bytes moved. */
 static size_t pump_into(struct net_link *link, struct net_sendq *sendq, struct evbuffer *out)
 {
-    size_t given = net_sendq_move(sendq, out, NET_AHEAD_BYTES);
-    link->submitted_bytes += given;
-    COUNT(link->peer->sent_bytes, given);
-    return given;
+    size_t moved_bytes = net_sendq_move(sendq, out, NET_AHEAD_BYTES);
+    link->submitted_bytes += moved_bytes;
+    COUNT(link->peer->sent_bytes, moved_bytes);
+    return moved_bytes;
 }
 
 void net_link_pump(struct net_link *link, struct net_sendq *sendq)
@@ -575,10 +575,10 @@ static void check_open_link(struct net_link *link, uint64_t now_ms)
      * yet it has taken more bytes since the last check. The peer must have read some. */
     size_t waiting_bytes = net_link_waiting_bytes(link);
     uint64_t written_bytes = link->submitted_bytes - waiting_bytes; /* all that the socket has taken so far */
-    bool has_written_since_last_check = written_bytes > link->written_bytes;
+    bool has_written_since_last_check = written_bytes > link->written_bytes_at_last_check;
     if (waiting_bytes > 0 && has_written_since_last_check)
         link->heard_ms = now_ms;
-    link->written_bytes = written_bytes;
+    link->written_bytes_at_last_check = written_bytes;
 
     if (now_ms >= link->heard_ms + link->net->silent_ms) {
         COUNT(link->net->timeouts, 1);
@@ -595,7 +595,7 @@ static void check_open_link(struct net_link *link, uint64_t now_ms)
     }
 }
 
-bool net_link_close_revoked(struct net_link *link)
+bool net_link_close_if_revoked(struct net_link *link)
 {
     struct why why = {0};
     if (link->session == NULL || !net_tls_is_revoked(link->net->tls, link->session, &why))

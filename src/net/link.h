@@ -44,7 +44,8 @@ struct net_link {
     struct frame_reader reader;
     enum net_link_state state;
     bool is_outgoing;          /* this node made the connection, so it sends the frames and pings */
-    bool is_busy, is_closed;   /* is_busy: a callback is running. is_closed: free the link when it returns */
+    bool is_in_callback;       /* a callback of this link is running */
+    bool is_closed;            /* free the link when that callback returns */
     bool was_opened;           /* the handshake has succeeded: the link is or was NET_LINK_OPEN */
     bool is_in_connect_call;   /* bufferevent_socket_connect is running */
     enum hello_lane lane;      /* on an accepted link, set after the HELLO */
@@ -54,7 +55,7 @@ struct net_link {
     /* When the link was created (if ENDING: refused), last showed activity, and last sent a ping. */
     uint64_t wait_began_ms, heard_ms, pinged_ms;
     /* Bytes passed to the socket or its buffer, and how many of them had been written at the last net_link_check. */
-    uint64_t submitted_bytes, written_bytes;
+    uint64_t submitted_bytes, written_bytes_at_last_check;
     char remote[NET_ADDRESS_TEXT_SIZE];
 };
 
@@ -79,7 +80,7 @@ void net_link_free(struct net_link *link);
 /* Closes the link, calls on_closed, and frees the link as soon as none of its callbacks is running. */
 void net_link_close(struct net_link *link, enum net_close cause, const struct why *why);
 /* Closes the link if the certificate of the other side is revoked. Returns true if it closed the link. */
-bool net_link_close_revoked(struct net_link *link);
+bool net_link_close_if_revoked(struct net_link *link);
 
 /* Makes the link OPEN, so that it accepts frames of all kinds. Call it after the handshake, when link->peer is set. */
 void net_link_open(struct net_link *link);

@@ -61,7 +61,7 @@ static void check_links(struct net *net)
     bool has_reloaded = atomic_exchange(&net->has_reloaded, false);
     LIST_EACH (item, &net->links) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
-        if (has_reloaded && net_link_close_revoked(link))
+        if (has_reloaded && net_link_close_if_revoked(link))
             continue;
         net_link_check(link, now_ms, pause_ms);
     }
