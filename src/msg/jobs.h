@@ -62,11 +62,13 @@ MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_que
 struct msg_kept_query {
     uint32_t slot;
     uint64_t floor, max_index;        /* the search is for a last change in (floor, max_index] */
-    uint64_t polled_index;            /* a job that has changed after this log index is kept */
-    struct msg_period awaited_period; /* so is a job that began in this period */
+    uint64_t polled_index;            /* the poll says nothing about jobs that have changed after this log index */
+    struct msg_period awaited_period; /* all jobs that some slot awaits began in this period */
 };
-/* Finds the first ended job that is kept because another slot may need it. Sets *ret to the log index of its last
- * change, or to 0. Errors: those of the store */
+/* Finds the first ended job that this slot must keep for the sake of other slots. The certificate of a job, a signed
+ * statement that it is purged, needs the job's row in every slot. So the leader polls all slots for the jobs whose
+ * certificates a client may still await (node/upkeep/job_poll.c), and passes the result in `query`. Sets *ret to the
+ * log index of the job's last change, or to 0 if no job must be kept. Errors: those of the store */
 MUST_USE enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, uint64_t *ret);
 
 /* Reports whether all nodes have applied a delete, and whether and when they have purged it from their files. log_index

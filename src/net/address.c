@@ -171,7 +171,8 @@ static void deliver_result(void *arg)
             on_done(&lookup->found, NULL, lookup->arg);
         else
             on_done(NULL, &lookup->why, lookup->arg);
-        /* Release the reference of the code that started the lookup. A cancelled lookup has lost it already. */
+        /* Release the reference of the code that started the lookup. For a cancelled lookup, net_address_cancel has
+         * done that. */
         lookup_unref(lookup);
     }
     lookup_unref(lookup); /* the thread's reference */

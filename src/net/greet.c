@@ -52,6 +52,9 @@ void net_fill_hello(const struct net *net, const struct net_peer *to, enum hello
 
     memcpy(ret->nonce, net->nonce, sizeof(ret->nonce));
     memcpy(ret->name, net->name, NAME_SIZE);
+
+    /* The standing says how established this node's cluster is. If two relatives meet, their standings decide which of
+     * the two clusters must stop. */
     if (net->events.get_standing != NULL)
         ret->standing = net->events.get_standing(net->events.arg);
     if (to != NULL)
@@ -93,8 +96,8 @@ static const char *address_of(const struct net *net, const char *name)
 
 /* Sets `why` for the case that the node called found_name is at `address`, where the node called expected_name should be.
  * The advice depends on the probable cause:
- *   - found_name has no cluster yet (may_be_replacement), and no separate address is known for it: it is meant to replace
- *     expected_name.
+ *   - found_name has no cluster yet (may_be_replacement), and no separate address is known for it: it is meant to
+ *     replace expected_name.
  *   - The member table gives both the same address: found_name has already replaced expected_name.
  *   - Otherwise, a configuration or DNS is wrong. */
 static void explain_address_conflict(const struct net *net, const char *found_name, const char *expected_name,
@@ -229,7 +232,8 @@ static bool remembers_last_seen_start(const struct net_peer *peer, uint64_t seen
     if (starts_since > hello->starts.len / HELLO_START_BYTES)
         return true;
 
-    /* The list begins with the start before the current one. */
+    /* hello->starts has the first HELLO_START_BYTES of the nonce of each earlier start, newest first. In a HELLO of
+     * start 8, item 0 is for start 7. */
     const uint8_t *start = hello->starts.data + (starts_since - 1) * HELLO_START_BYTES;
     return memcmp(start, peer->nonce, HELLO_START_BYTES) == 0;
 }
@@ -418,7 +422,8 @@ static void report_caller(struct net *net, const struct hello *hello, bool is_co
     if (is_probe || cluster_identity_is_none(&hello->identity) || net->events.on_contacted == NULL)
         return;
 
-    /* A restore may rename the nodes, so a relative may fail check_compatible. The owner must still learn of it. */
+    /* A restore may rename the nodes. A node of the cluster from before or after the restore (a relative) then calls
+     * this node by the wrong name, and is not compatible. Report such a caller too. */
     if (is_compatible || cluster_identity_is_relative(&net->identity, &hello->identity))
         net->events.on_contacted(hello->node, hello->name, &hello->identity, net->events.arg);
 }
@@ -441,10 +446,8 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* Check the protocol version and the configuration. For an incoming connection, report_caller then tells the owner
-     * of this module which cluster has called, so that a blank node does not found a second one. The owner must also
-     * learn of a relative that fails the check because a restore has renamed its nodes. So the error is returned only
-     * afterwards. */
+    /* If the sender has made the connection, tell the owner of its cluster, so that a blank node does not create a
+     * second one. Do that before returning an error, because the owner must also learn of an incompatible relative. */
     err = check_compatible(net, hello, expected, why);
     if (expected == NULL)
         report_caller(net, hello, /* is_compatible */ err == OK);

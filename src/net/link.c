@@ -15,8 +15,8 @@
  * epoll. Data that the socket does not take goes to the bufferevent, at most NET_AHEAD_BYTES plus one frame, so that
  * urgent frames can overtake the rest of the queue. With TLS everything goes through the bufferevent.
  *
- * The owner may close a link in its own callbacks. The link is then freed after the callback has returned (is_in_callback,
- * is_closed).
+ * The owner may close a link in its own callbacks. The link is then freed after the callback has returned
+ * (is_in_callback, is_closed).
  *
  * Terms: A link is one such connection. A frame is the unit of data on it, and the HELLO is the first frame, in
  * which a node identifies itself. The owner is the code that created the link and gets its callbacks (struct
@@ -93,8 +93,8 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
     if (link->is_closed)
         return;
 
-    /* The link must not be freed while a callback uses it. is_in_callback says that one is running, so set it for on_closed.
-     * If it was set before, an outer callback has called this function, and end_callback frees the link later. */
+    /* on_closed is a callback too, so mark it as running. If another callback of the link has called this function,
+     * that callback still uses the link, and its end_callback frees it. */
     link->is_closed = true;
     bool was_in_callback = link->is_in_callback;
     link->is_in_callback = true;
@@ -187,7 +187,8 @@ static void close_after_socket_error(struct net_link *link, int error)
 }
 
 /* Speeds up large transfers. on_read calls it when the socket probably has more data. libevent would read only 4 KiB
- * for each event, at the cost of three system calls. So this function reads the socket itself. */
+ * for each event, at the cost of three system calls. So without TLS, this function reads the socket itself, and handles
+ * the frames. That may close the link, but does not free it before on_read ends. */
 static void read_rest_of_socket(struct net_link *link)
 {
     /* With TLS, only libevent can decrypt the data. Make the loop poll again, so that libevent reads more before the
@@ -285,12 +286,14 @@ static bool accept_certificate_or_close(struct net_link *link)
     return false;
 }
 
-/* Closes a link after a failed TLS handshake, and counts the failure in the statistics: as refused by this node if
- * this node rejected the certificate or was the accepting side, and otherwise as refused by the peer. */
+/* Closes a link after a failed TLS handshake, and counts the failure in the statistics. */
 static void close_after_tls_error(struct net_link *link, unsigned long error)
 {
     struct why why = {0};
     bool is_rejected_here = net_tls_explain(link->session, error, &why);
+
+    /* The failure counts as a refusal by the peer only if this node has made the connection, and has not rejected the
+     * peer's certificate itself. */
     if (is_rejected_here || !link->is_outgoing)
         (void)net_count_refusal(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
     else
@@ -510,7 +513,7 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
             return;
         bool has_taken_all = write_direct_output(link);
         if (!has_taken_all)
-            return;
+            return; /* when libevent has made room, the owner's on_writable calls this function again */
     }
 
     /* Either older data waits in the output buffer, and new frames must go behind it. Or this link has used up its

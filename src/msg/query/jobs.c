@@ -157,8 +157,8 @@ struct old_proofs {
     bool has_recent;
 };
 
-/* The visitor of ignore_recent_proofs, which gets the oldest proof first. Stops at the first recent proof, or when the
- * older ones cover max_index. */
+/* The visitor of ignore_recent_proofs, which gets the oldest proof first. Advances old->purged with each proof that is
+ * not recent. Stops at the first recent proof, or on reaching query->max_index, the last log index of interest. */
 static bool stop_at_recent_proof(void *arg, const struct row_proof *row)
 {
     struct old_proofs *old = arg;
@@ -168,8 +168,9 @@ static bool stop_at_recent_proof(void *arg, const struct row_proof *row)
     return !old->has_recent && row->purged < old->query->max_index;
 }
 
-/* Turns *proven back to what the slot had proven before the period query->recent. The callers thereby treat an entry
- * that was proven only recently as not proven yet, which gives clients time to fetch its result. */
+/* Lowers proven->erased and proven->purged to their values before the first proof in the period query->recent. A delete
+ * record or job is kept until its purge is proven. Ignoring recent proofs keeps it a while longer, so that a client has
+ * time to fetch the result. */
 static enum err ignore_recent_proofs(struct store *store, const struct store_snapshot *snapshot,
                                      const struct msg_awaited_query *query, struct msg_proven *proven)
 {
@@ -233,8 +234,9 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
 
-        /* Ended jobs are normally removed together with the records of requested deletes (up to floor.requested). A job
-         * that a block or a legal hold has kept beyond that is reported as old. */
+        /* An ended job is normally removed when floor.requested, the floor for deletes that clients have requested,
+         * passes its end. A job that still exists then is "old": it stays because it blocks a user, or waits for a
+         * legal hold to be lifted. */
         item.is_old = row->ended_index <= listing->floor.requested;
 
         /* is_confirmed needs the job's channel, to tell which consumers the job concerns. */
@@ -380,9 +382,9 @@ static uint64_t settled_index(const struct job_page_search *listing, enum purge_
     return ret;
 }
 
-/* Like add_candidate, for the index of ended jobs, where entry->number is the changed_index. The caller visits all jobs
- * that are not settled for the scope of all deletes. Erasures are purged sooner, so thousands of them may be settled
- * already. This leaves them out, without a read of their rows. */
+/* Like add_candidate, for the index of ended jobs, but skips the erasures that are settled. The caller begins its visit
+ * where ordinary jobs are no longer settled. Erasures are purged sooner, so thousands of settled ones may follow, and
+ * reading their rows would be wasted. entry->number is the job's changed_index. Always returns true, to continue. */
 static bool add_unless_settled_erasure(void *arg, const struct job_entry *entry)
 {
     bool is_settled = entry->erases && entry->number <= settled_index(arg, PURGE_ERASURES);
@@ -426,8 +428,8 @@ static int compare_highest_first(const void *a, const void *b)
     return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
 }
 
-/* Answers the lists of jobs that still need something: UNAPPLIED, PARTIAL, OPEN and HELD. The cost grows with the
- * number of such jobs, not with that of the settled ones. */
+/* Fills one page of a list of jobs that still need something: UNAPPLIED, PARTIAL, OPEN or HELD. It collects candidates
+ * from the indexes, sorts them into the order of the list, and reads their rows until the page is full. */
 static enum err list_outstanding(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
@@ -441,7 +443,7 @@ static enum err list_outstanding(struct job_page_search *listing)
         const struct page_candidate *candidate = &listing->candidates[i];
         struct row_delete_job row;
         if (i > 0 && candidate->log_index == candidate[-1].log_index)
-            continue; /* two indexes have offered the job */
+            continue; /* the job was in two indexes; sorting has made the duplicates adjacent */
         if (end_page_if_full(listing))
             break;
 
@@ -487,10 +489,9 @@ static enum err list_awaited(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
 
-    /* Without the recent proofs in listing->proven, the awaited jobs are simply the unpurged ones.
-     *
-     * Proofs below the floor matter too, hence floor = 0. A job stays until the floor passes its last change, such as
-     * the unblocking of its user. So the end of a job that still exists, and its proof, can be below the floor. */
+    /* Make listing->proven ignore the recent proofs. A recently proven job then looks unpurged, so a search for
+     * unpurged jobs finds all awaited ones. Pass 0 instead of the real floor, because a job can have ended below the
+     * floor: one that ended at log index 10 and was changed at 90 still exists when the floor is 50. */
     const struct msg_awaited_query whole_log = {
         .slot = source.slot, .floor = 0, .max_index = UINT64_MAX, .recent = listing->query->recent};
     enum err err = ignore_recent_proofs(source.store, source.snapshot, &whole_log, &listing->proven);
@@ -671,8 +672,8 @@ struct unpurged_job {
     enum purge_scope scope; /* of that job */
 };
 
-/* The visitor of find_unpurged_job: stops at the first job that is not purged on all nodes, and notes it in
- * search->found_index. entry->number is the job's changed_index. */
+/* The visitor of find_unpurged_job: stops at the first job that is not purged on all nodes, and stores its
+ * changed_index (entry->number) and its purge scope in *search. Gives up after search->max_index. */
 static bool stop_at_unpurged(void *arg, const struct job_entry *entry)
 {
     struct unpurged_job *search = arg;
@@ -709,7 +710,8 @@ struct kept_job {
     uint64_t found_index;
 };
 
-/* The visitor of msg_find_kept_job. entry->number is the job's changed_index. */
+/* The visitor of msg_find_kept_job: stops at the first ended job that another slot may still need, and stores its
+ * changed_index (entry->number) in search->found_index. */
 static bool stop_at_kept(void *arg, const struct job_entry *entry)
 {
     struct kept_job *search = arg;
@@ -717,6 +719,8 @@ static bool stop_at_kept(void *arg, const struct job_entry *entry)
     if (entry->number > query->max_index)
         return false;
 
+    /* The leader has polled all slots for the jobs that they need. Keep a job if it has changed too late for that poll,
+     * or if it began in the period that the slots have reported. */
     if (entry->number > query->polled_index || msg_period_has(query->awaited_period, entry->began_ms))
         search->found_index = entry->number;
     return search->found_index == 0;
@@ -761,8 +765,8 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     if (err == OK)
         err = find_unpurged_job(msg->store, query->slot, query->floor, &job);
 
-    /* Find the first awaited delete or edit, if there is one before that job. Skip the part of the delete log that is
-     * known to have no records (up to query->no_records_through). */
+    /* Find the first awaited delete or edit, if there is one before that job. Only erasures are awaited, so begin after
+     * those that were proven long ago. */
     uint64_t after_index = MAX(query->no_records_through, proven_long_ago.erased);
     uint64_t through_index = job.found_index != 0 ? job.found_index : query->max_index;
     uint64_t record_index = 0;
@@ -783,25 +787,26 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
 struct first_unproven {
     uint64_t index;                /* 0: there is none */
     uint64_t job_waiting_since_ms; /* since when the first job waits; 0: there is no such job */
-    uint64_t proven_index;         /* that log index */
+    uint64_t proven_index;         /* input: the search begins above this log index */
 };
 
-/* The visitor of find_first_unproven: notes the first ended job that has changed above first->proven_index, and stops. */
+/* The visitor of find_first_unproven: notes the first ended job that has changed above first->proven_index, and
+ * stops. */
 static bool stop_at_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_unproven *first = arg;
     first->index = row->changed_index;
 
-    /* job_waiting_since_ms tells since when the job has waited for a proof: normally since it began. But the row of a job whose end
-     * was proven long ago can change again, for example when its user is unblocked. Counting from the beginning would
-     * then report a wait of perhaps years, so count from that change. */
+    /* job_waiting_since_ms tells since when the job has waited for a proof: normally since it began. But the row of a
+     * job whose end was proven long ago can change again, for example when its user is unblocked. Counting from the
+     * beginning would then report a wait of perhaps years, so count from that change. */
     uint64_t since_ms = row->ended_index > first->proven_index ? row->began_ms : row->changed_ms;
     first->job_waiting_since_ms = MAX(since_ms, 1); /* 0 would mean that there is no job */
     return false;
 }
 
-/* Finds the first log entry above proven_index that needs a proof. Two kinds of entries need one: a delete, and an entry
- * that ends a job or changes an ended job. Sets ret->index to its log index, or to 0 if there is none. */
+/* Finds the first log entry above proven_index that needs a proof. Two kinds of entries need one: a delete, and an
+ * entry that ends a job or changes an ended job. Sets ret->index to its log index, or to 0 if there is none. */
 static enum err find_first_unproven(struct job_source source, struct floor floor, uint64_t proven_index,
                                     struct first_unproven *ret)
 {
@@ -843,7 +848,8 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
         err = find_first_unproven(source, state.floor, state.proven.purged, &unpurged);
     store_snapshot_free(msg->store, snapshot);
 
-    /* erase_index is the log index up to which erasures are due to be purged. */
+    /* The slot has been asked to purge the erasures up to erase_index. If the proof has not got that far, report the
+     * first entry after the proven ones, without searching for the erasure itself. */
     bool has_unproven_erasure = state.erase_index > state.proven.erased;
     *ret = (struct msg_unproven){.proven = state.proven,
                                  .unapplied = unapplied.index,

@@ -115,8 +115,8 @@ static void list_deleted_in_window(struct pager *pager, struct range deleted_ran
         reverse_ranges(pager->deleted + first_new, pager->deleted_count - first_new);
 }
 
-/* Moves pager->at to the seq that follows `seq` in page direction. Sets is_past_window instead if `seq` is the last of the
- * window. */
+/* Moves pager->at to the seq that follows `seq` in page direction. Sets is_past_window instead if `seq` is the last of
+ * the window. */
 static void step_past(struct pager *pager, uint64_t seq)
 {
     uint64_t last = pager->descending ? pager->from : pager->to;
@@ -153,8 +153,8 @@ static bool skip_deleted_range(struct pager *pager)
     return true;
 }
 
-/* Moves the ascending iterator pager->messages_iter to the message at pager->at, and opens it if necessary. That seq is not
- * deleted, so a missing row is ERR_CORRUPT. */
+/* Moves the ascending iterator pager->messages_iter to the message at pager->at, and opens it if necessary. That seq is
+ * not deleted, so a missing row is ERR_CORRUPT. */
 static enum err seek_message(struct pager *pager, struct why *why)
 {
     bool is_new_iter = pager->messages_iter == NULL;
@@ -190,7 +190,8 @@ static enum err seek_message(struct pager *pager, struct why *why)
     return OK;
 }
 
-/* Adds the message at pager->at. Sets *ret_is_full and adds nothing if it exceeds max_bytes. */
+/* Adds the message at pager->at to the page, and moves past it. If the page would then exceed max_bytes, only sets
+ * *ret_is_full to true. */
 static enum err add_message_if_it_fits(struct pager *pager, bool *ret_is_full, struct why *why)
 {
     struct view *view = pager->view;
@@ -255,7 +256,8 @@ static enum err skip_damaged_seq(struct pager *pager)
     return err == ERR_CORRUPT ? OK : err; /* the page now reports that damage */
 }
 
-/* Visits the seqs of the window in page direction, until the window ends or the page is full. */
+/* Visits the seqs of the window in page direction, and adds each to the page as a message, as deleted, or as damaged.
+ * If the page fills up before the window ends, sets has_next_page; pager->at is then the first seq of the next page. */
 static enum err walk_window(struct pager *pager, struct why *why)
 {
     pager->is_past_window = pager->from > pager->to;
@@ -322,8 +324,9 @@ static enum err collect_page(struct pager *pager, struct why *why)
     return close_iterators(pager, walk_window(pager, why), why);
 }
 
-/* Finds the end of a descending page, by reading only deleted ranges. *ret_low_seq is the lowest seq that the page covers.
- * *ret_next_page_seq is the seq at which the next page starts, or 0 if this page reaches the end of the window. */
+/* Finds the end of a descending page, by reading only deleted ranges. *ret_low_seq is the lowest seq that the page
+ * covers. *ret_next_page_seq is the seq at which the next page starts, or 0 if this page reaches the end of the
+ * window. */
 static enum err find_descending_end(struct pager *pager, uint64_t *ret_low_seq, uint64_t *ret_next_page_seq,
                                     struct why *why)
 {
@@ -333,7 +336,8 @@ static enum err find_descending_end(struct pager *pager, uint64_t *ret_low_seq, 
     open_deleted_ranges(pager);
 
     while (next_seq >= pager->from) {
-        /* A deleted range is listed, but does not count towards the limit of messages. */
+        /* If next_seq is deleted, continue below its deleted range. The range counts towards deleted_max, but not
+         * towards the limit of messages. */
         if (pager->has_deleted_range && pager->deleted_range.end >= next_seq) {
             if (ranges_count == pager->deleted_max)
                 break;
@@ -346,7 +350,8 @@ static enum err find_descending_end(struct pager *pager, uint64_t *ret_low_seq, 
         if (messages_left == 0 || ranges_count == pager->deleted_max)
             break;
 
-        /* All seqs down to the next deleted range are messages. Take as many as the limit allows. */
+        /* All seqs in (stop_seq, next_seq] are messages: stop_seq is the end of the next deleted range, or just below
+         * the window. Take as many as the limit allows. */
         uint64_t stop_seq = pager->from - 1;
         if (pager->has_deleted_range && pager->deleted_range.end > stop_seq)
             stop_seq = pager->deleted_range.end;
@@ -399,6 +404,7 @@ static enum err collect_newest_page(struct pager *pager, struct why *why)
  */
 static enum err find_window_end(struct pager *pager, uint64_t until_ms, uint64_t *ret_to, struct why *why)
 {
+    /* Find the last message at or before until_ms. The time limit of view_last_before is exclusive, hence + 1. */
     uint64_t last_in_time_seq;
     enum err err = view_last_before(pager->view, pager->from, pager->to, until_ms + 1, &last_in_time_seq, why);
     if (err != OK)
@@ -489,7 +495,8 @@ static void list_damaged_tail(const struct msg_page_query *query, struct arena *
 {
     uint64_t seq = page->last_seq + 1;
 
-    /* to_seq == last_seq counts too: an export uses the last seq that it was told as its upper bound. */
+    /* Report the damage even if the query ends exactly at last_seq. A client that exports a whole channel passes the
+     * last_seq of an earlier answer as to_seq, and would otherwise believe that it has all messages. */
     bool includes_readable_end = query->to_seq == 0 || query->to_seq >= page->last_seq; /* 0: no upper bound */
     bool is_in_window = includes_readable_end && query->from_seq <= seq;
 
@@ -512,6 +519,7 @@ static void list_damaged_tail(const struct msg_page_query *query, struct arena *
 enum err view_get_page(struct view *view, const struct msg_page_query *query, struct arena *arena, struct msg_page *ret,
                        struct why *why)
 {
+    /* In the query, 0 stands for a default: one message, no bound on the seqs, and MSG_PAGE_MAX_BYTES. */
     uint32_t limit = query->limit == 0 ? 1 : MIN(query->limit, (uint32_t)MSG_PAGE_MAX_MESSAGES);
     struct pager pager = {
         .view = view,

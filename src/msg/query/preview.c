@@ -73,10 +73,10 @@ static enum err resolve_before(struct preview *preview, uint64_t before_ms, stru
     struct view *view = preview->view;
     uint64_t seq;
     if (view->first_seq == 0)
-        return OK;
+        return OK; /* the channel has no visible message */
 
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &seq, why);
-    if (err != OK || seq == 0)
+    if (err != OK || seq == 0) /* 0: no message is that old */
         return err;
     return add_range(preview, view->first_seq, seq, /* clamp */ false, why);
 }
@@ -160,15 +160,16 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_count
 static enum err find_first_remaining(const struct preview *preview, uint64_t *ret_seq, struct why *why)
 {
     const struct view *view = preview->view;
-    uint64_t first_remaining_seq = view->first_seq;
-    struct deleted_ranges deleted_ranges = {0}; /* an iterator; it may be closed without being opened */
+    uint64_t first_remaining_seq = view->first_seq; /* 0: the channel has no visible message */
+    struct deleted_ranges deleted_ranges = {0};     /* an iterator; it may be closed without being opened */
 
     /* The first visible seq changes only if the delete reaches it. Otherwise nothing needs to be read. */
     if (first_remaining_seq != 0 && preview->ranges[0].start <= first_remaining_seq)
         open_deleted_ranges(preview, &deleted_ranges);
 
-    /* Move past each range of the preview that covers the candidate, and past any already deleted range that follows
-     * it. */
+    /* Move past each range of the preview that covers first_remaining_seq, and past any already deleted range that
+     * follows. If the preview has 1-3 and 7-8, and 4-6 are deleted already, it moves from 1 to 4, 7 and 9.
+     * deleted_ranges_has leaves the range that it finds in deleted_ranges.current. */
     for (uint32_t i = 0;
          first_remaining_seq != 0 && i < preview->count && preview->ranges[i].start <= first_remaining_seq; i++) {
         if (preview->ranges[i].end >= first_remaining_seq)
@@ -184,7 +185,7 @@ static enum err find_first_remaining(const struct preview *preview, uint64_t *re
 /* Finds the seq before the first message that the delete keeps, or the last seq if it keeps none. */
 static enum err find_seq_before_kept(const struct preview *preview, uint64_t *ret_seq, struct why *why)
 {
-    uint64_t first_kept_seq = preview->view->first_seq;
+    uint64_t first_kept_seq = preview->view->first_seq; /* 0: none */
     enum err err = preview->count == 0 ? OK : find_first_remaining(preview, &first_kept_seq, why);
     *ret_seq = first_kept_seq == 0 ? preview->view->last_seq : first_kept_seq - 1;
     return err;
@@ -212,17 +213,18 @@ static struct delete_demand demand_of(const struct msg_delete_request *request, 
     return (struct delete_demand){.last_seq = last_seq};
 }
 
-/* Returns the demand of a `keep` or `before` delete. seq_before_kept is the seq before the first message that it
- * keeps. */
+/* Returns the demand of a request "keep the newest N" or "delete before a time", or an empty demand if none needs to be
+ * recorded. seq_before_kept is the seq before the first message that the request keeps. */
 static struct delete_demand demand_of_keep_or_before(const struct view *view, const struct msg_delete_request *request,
                                                      uint64_t seq_before_kept)
 {
-    /* Without earlier deletes, the ranges already say all that the request asks for. */
+    /* A demand only matters when an earlier delete is undone, and this channel has had none. */
     if (view->row.deleted_count == 0)
         return (struct delete_demand){0};
 
-    /* A repeated request needs no new delete record if its demand is the same. So the demand of a delete by time ends
-     * at seq_before_kept, and not at the last seq, which each send changes. No later message is old enough anyway. */
+    /* End the demand of a delete by time at seq_before_kept; no later message is old enough anyway. With the channel's
+     * last seq instead, each new message would change the demand, and a repetition of the same request would need a new
+     * delete record. */
     struct delete_demand demand =
         demand_of(request, request->form == MSG_DELETE_BEFORE ? seq_before_kept : view->last_seq);
 
@@ -244,7 +246,8 @@ static enum err find_demand_and_final_ranges(struct preview *preview, const stru
         return err;
     *ret = demand_of_keep_or_before(preview->view, request, seq_before_kept);
 
-    /* A plan is the ranges that the client saw in an earlier preview, and has sent back. */
+    /* With has_plan, the client has sent back the ranges that it saw in an earlier preview. Delete exactly those, even
+     * if the request would select others by now. */
     if (request->has_plan)
         return replace_with_listed_ranges(preview, request, why);
     if (!request->erase)
@@ -265,6 +268,9 @@ static enum err find_demand_of_forgotten(const struct view *view, const struct m
     struct forgotten forgotten;
     enum err err = forget_find(view->store, view->snapshot, view->slot, view->channel, &forgotten, why);
     const struct delete_demand demand = demand_of(request, forgotten.last_seq);
+
+    /* forgotten_sealed returns a copy whose seal includes the demand. If the channel was never forgotten,
+     * forgotten.last_seq is 0, so the demand is empty. */
     if (err == OK && !forgotten_is_equal(forgotten, forgotten_sealed(forgotten, demand)))
         *ret = demand;
     return err;

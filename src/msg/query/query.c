@@ -92,7 +92,8 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
         ret->applied_index = ret->delete_jobs.applied_index;
         return err;
     case MSG_QUERY_BLOCKS:
-        return msg_list_blocks(msg, query->slot, query->from_uid, query->number, arena, &ret->blocks, why);
+        return msg_list_blocks(msg, query->slot, /* after */ query->from_uid, /* limit */ query->number, arena,
+                               &ret->blocks, why);
     case MSG_QUERY_CONSUMERS:
         return msg_list_consumers(msg, arena, &ret->consumers, why);
     case MSG_QUERY_LAGS:

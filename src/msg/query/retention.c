@@ -126,9 +126,9 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     if (age_ms == 0)
         return OK;
 
-    /* Usually not even the oldest message is due. Then there is nothing to delete, and is_due_or_schedule notes in
-     * plan->due_ms when it will be. If the oldest message is damaged, go on: a later one may show that it has
-     * expired. */
+    /* Usually not even the oldest message is due. Then there is nothing to delete, and is_due_or_schedule lowers
+     * plan->due_ms to the time when it will be. If the oldest message is damaged, go on: timestamps ascend, so if a
+     * later message has expired, the damaged one has too. */
     struct row_message first;
     enum err read_err = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
                                           &view->scratch, &first);
@@ -140,8 +140,8 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     /* Delete up to the last message that is older than max_age. */
     uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &through_seq, why);
-    /* The oldest message is either due or damaged. So if the search has found nothing, report it as damaged. After any
-     * error, through_seq is 0, and extend_planned_delete does nothing. */
+    /* A readable oldest message is due at this point, and the search would have found it. So an empty result (0) means
+     * that the oldest message is damaged. After any error, through_seq is 0, which leaves the plan unchanged. */
     if (err == OK && through_seq == 0)
         err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
     extend_planned_delete(plan, through_seq, "max_age", /* is_size_limit */ false);
@@ -217,7 +217,8 @@ static enum err next_break(struct view *view, struct breaks *breaks)
     breaks->bytes = row.body.payload.len;
     breaks->total_at_end = row.totals.bytes;
 
-    /* The running totals count the message with the size that it had before any edit. */
+    /* The running totals count the message with the size that it had before any edit. The excess is its current size
+     * minus that original size. */
     uint64_t original_bytes = breaks->bytes - row.edit.excess.bytes;
     breaks->total_before = breaks->total_at_end - original_bytes;
     breaks->edits_count++;
@@ -254,6 +255,7 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
         if (err != OK)
             break;
 
+        /* The run before this break is empty if the break begins right at run_start. */
         uint64_t run_bytes = breaks.seqs.start > run_start ? breaks.total_before - total_before_run : 0;
         if (run_bytes >= bytes_to_free) { /* the run before this break frees enough */
             run_end = breaks.seqs.start - 1;
@@ -323,8 +325,9 @@ static bool is_idle(struct limits_plan *plan)
     if (!plan->protects_imports)
         return true;
 
-    /* The old messages may be the first part of an import that is still running. Each of them has moved created_ms to
-     * the time at which it was imported, so also wait for a while after that. */
+    /* An import adds messages with old timestamps, so a channel can look idle while its import is still running. An
+     * import also advances the channel's created_ms to the current time. So the channel is idle only if created_ms is
+     * old too: by MSG_IMPORT_MS, or by max_idle if that is shorter. */
     return is_due_or_schedule(plan->now_ms, plan->view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms);
 }
 
@@ -547,8 +550,8 @@ static enum err tolerate_damage(struct msg_expired_channel *result, enum err err
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Checks the limits and the ttls of the view's channel. Damaged rows that stop one of these two checks do not stop the
- * other. may_have_ttl_rows is false if the channel is known to have no ttl rows. */
+/* Checks the limits and the ttls of the view's channel, and fills *result with the deletes that they require and the
+ * time of the next check. Damaged rows that stop one of these two checks do not stop the other. */
 static enum err check_channel(struct checker *checker, struct msg_expired_channel *result, bool may_have_ttl_rows,
                               struct why *why)
 {
@@ -567,8 +570,9 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
     else if (err == OK)
         err = tolerate_damage(result, check_ttls(checker, result, why));
 
-    /* If this check has produced commands, check again after MSG_AGAIN_MS, to see what they have left. But if the
-     * channel is due already, this check has left work undone, and the next one must not wait. */
+    /* The due time so far ignores what the deletes will leave, and they may also fail. So after any delete, check again
+     * in MSG_AGAIN_MS. But keep a due time that has already passed: it means that this check has left work undone,
+     * which the next one must continue at once. */
     if (result->commands_count > 0 && result->due.due_ms > checker->query->now_ms)
         result->due.due_ms = checker->query->now_ms + MSG_AGAIN_MS;
     return err;
@@ -624,8 +628,9 @@ static bool may_have_ttls(const struct view *view, struct arena *arena, struct t
     return true;
 }
 
-/* Checks the channels after query->after, as one step of a pass over the whole slot. Sets ret->next if more may
- * follow. */
+/* Checks the channels after query->after, as one step of a pass over the whole slot. If it stops at a limit, it sets
+ * ret->next to the last channel checked, after which the next step continues. Damaged channel rows are no error: they
+ * are skipped, and set ret->has_damage. */
 static enum err scan_channels(struct checker *checker, struct why *why)
 {
     struct view *view = &checker->view;
@@ -645,7 +650,8 @@ static enum err scan_channels(struct checker *checker, struct why *why)
         view->row = *store_iter_channel_row(iter);
         err = check_channel(checker, result, may_have_ttls(view, checker->arena, &next_with_ttls), why);
 
-        /* Keep the channel in the result only if it will need a check, or is damaged. */
+        /* Remove the channel from the result again if it never needs a check and is not damaged. This loses no delete,
+         * because check_channel gives every channel with a command a due time. */
         if (result->due.due_ms == MSG_NEVER && !result->is_damaged)
             ret->count--;
 
@@ -719,7 +725,9 @@ static enum err count_rule_in_channel(struct view *view, const struct msg_rules_
     return err;
 }
 
-/* Counts what the rule would delete in the next channels that it matches. Sets ret->next if more may follow. */
+/* For the dry run of a rule: counts in *ret what query->rule would delete in the matching channels after query->after.
+ * Stops after SCAN_CHECKS_MAX channels, and then sets ret->next, which is empty on entry, to the last of them. The next
+ * query continues after that channel. */
 static enum err count_rule_in_channels(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                                        struct msg_rules *ret, struct why *why)
 {
@@ -731,8 +739,8 @@ static enum err count_rule_in_channels(struct view *view, const struct msg_rules
     for (uint32_t channels_read = 1; err == OK && /* not stopped */ ret->next.id.len == 0 && store_iter_next(iter);
          channels_read++) {
         struct channel channel = store_iter_channel(iter);
-        /* With is_one_channel, the prefix is the whole id of the wanted channel. That channel comes first if it
-         * exists. */
+        /* With is_one_channel, the prefix is the whole id of the wanted channel. For the prefix "ab", the channel "ab"
+         * sorts before "abc", so stop at the first longer id. */
         if (query->is_one_channel && channel.id.len > query->rule.channel_prefix.len)
             break;
 
@@ -782,8 +790,9 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     if (row->expires_ms >= lift->query->now_ms)
         return false;
 
-    /* A query reads about SCAN_READS_MAX rows. The next one continues with all rows that expire at resume_from_ms or later. A
-     * stop between two rows with the same time would count the first of them twice, so go on until the time changes. */
+    /* A query reads about SCAN_READS_MAX rows. The next one continues with all rows that expire at resume_from_ms or
+     * later. A stop between two rows with the same time would count the first of them twice, so go on until the time
+     * changes. */
     if (lift->ttl_rows_read >= SCAN_READS_MAX && row->expires_ms != count->previous_expires_ms) {
         count->resume_from_ms = row->expires_ms;
         return false;
@@ -803,8 +812,8 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
 }
 
 /* For the dry run of lifting a hold: counts in lift->ret the messages of the view's channel that its limits and ttls
- * would then delete. The channel row must be loaded. may_have_ttl_rows is false if the channel is known to have no ttl rows. A
- * channel with many ttl rows takes several queries: `resume` is zero in the first, and then says where to continue. */
+ * would then delete. The channel row must be loaded. A channel with many ttl rows takes several queries. `resume` is
+ * all zeros in the first of them, and afterwards the ttl_place that the previous query has returned. */
 static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_rows, struct msg_ttl_place resume,
                                      struct why *why)
 {
@@ -823,7 +832,8 @@ static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_
     if (retention_is_none(&plan.limits) && !may_have_ttl_rows)
         return OK;
 
-    /* Count what the limits delete. If this query resumes the channel, the first query has counted that already. */
+    /* Count what the limits delete, but only in the first query for this channel. Later queries still need the plan, to
+     * leave its messages out of the count of ttls. */
     uint64_t messages = 0;
     enum err err = view_load_bounds(view, why);
     if (err == OK)
@@ -853,13 +863,16 @@ static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_
     return err;
 }
 
-/* Counts what lifting the hold would delete in the channels after query->after. Sets ret->next if it stops early:
- * after SCAN_CHECKS_MAX channels, or within the ttl rows of one. */
+/* Counts what lifting the hold would delete in the channels after query->after. It stops early after SCAN_CHECKS_MAX
+ * channels, or when count_lifted_channel has left some ttl rows for the next query (ret->ttl_place). It then sets
+ * ret->next, which is empty on entry, to the last channel examined. */
 static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
 {
     struct view *view = lift->view;
     struct msg_rules *ret = lift->ret;
     const struct selection *filter = &lift->filter;
+
+    /* An exact id serves as a prefix too. count_lifted_channel skips the longer ids that this finds. */
     struct bytes prefix = filter->channel_id.len > 0 ? filter->channel_id : filter->channel_prefix;
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot,
                                                   type_filter_get(filter->channel_type), prefix, lift->query->after);
@@ -907,7 +920,8 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
         return count_lifted_channels(&lift, why);
 
     /* The previous query has stopped within the ttl rows of the channel query->after. This query counts only that
-     * channel. The next one continues in it or after it, so ret->next stays the same. */
+     * channel, and returns it as ret->next again. count_lifted_channel sets ret->ttl_place, which tells the next query
+     * whether to continue in this channel or after it. */
     ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
     enum err err = view_move_to_channel(view, query->after, why);
     return err == OK && view->exists ? count_lifted_channel(&lift, /* may_have_ttl_rows */ true, query->ttl_place, why)

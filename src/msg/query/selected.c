@@ -44,7 +44,8 @@ struct selected_search {
     bool lists_channels_only; /* list the selected channels only, without reading messages */
 };
 
-/* Makes a new iterator continue after damaged rows if the query asks for that. Returns iter; close it with close_iter_allowing_damage. */
+/* Makes a new iterator continue after damaged rows if the query asks for that. Returns iter; close it with
+ * close_iter_allowing_damage. */
 static struct store_iter *skip_damage_if_query_asks(const struct selected_search *walk, struct store_iter *iter)
 {
     if (walk->query->skips_damaged)
@@ -127,7 +128,7 @@ static bool add_message(struct selected_search *walk, struct msg_selected_channe
     return true;
 }
 
-/* Appends a channel to the answer, which keeps the pointers in it. */
+/* Appends a channel to the answer. Its id, messages and ranges are not copied. */
 static void add_channel(struct selected_search *walk, struct msg_selected_channel channel)
 {
     struct msg_selected *ret = walk->ret;
@@ -166,7 +167,8 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     struct msg_selected_channel channel = {.channel = name,
                                            .is_held = holds_covering(&walk->rules.holds, name) != NULL};
 
-    /* Each channel of the answer has its own arrays. */
+    /* Make add_message begin new arrays for this channel. Those of the previous channel are in the arena, and the
+     * answer still points to them. */
     walk->messages = NULL;
     walk->ranges = NULL;
     walk->messages_capacity = walk->ranges_capacity = 0;
@@ -227,7 +229,9 @@ static enum err count_if_held_and_empty(struct selected_search *walk, struct cha
     return store_iter_done(iter);
 }
 
-/* Adds a channel to the answer if it is selected, reading its messages from first_seq on. */
+/* If the selection includes the channel, adds its selected messages from first_seq on to the answer, or with
+ * lists_channels_only just its name. If the query has then reached a limit, sets `more` and the place at which to
+ * continue. */
 static enum err visit_channel(struct selected_search *walk, struct channel channel, uint64_t first_seq)
 {
     struct msg_selected *ret = walk->ret;
@@ -388,6 +392,7 @@ static enum err walk_channels(struct selected_search *walk)
     if (resumes_channel && selection_has_channel(&query->selection, query->next))
         err = walk_messages(walk, query->next, query->next_seq);
 
+    /* Unless that has filled the answer, go on with the channels after query->next. */
     if (err == OK && !walk->ret->more)
         err = walk->users == NULL ? walk_all_channels(walk) : walk_channels_of_users(walk);
     map_free(walk->users, NULL);
@@ -435,7 +440,8 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
 
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK)
-        err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL);
+        err =
+            rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL); /* for the legal holds */
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
         err = read_is_blocked(&walk); /* the counts also say whether a single selected user is blocked */
     if (err == OK)

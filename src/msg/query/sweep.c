@@ -181,8 +181,8 @@ static enum err choose_candidates(struct step *step)
 /* ---- stage 2: the messages -------------------------------------------------------------------- */
 
 /* Stage 2: reads the channel's messages from next_seq on. A candidate who has sent one of them must keep the user row,
- * and is removed from unseen_candidates. Stops when unseen_candidates is empty, at the step's work limit, or after the channel's last
- * message. Only in the last case is *ret_is_at_end true. */
+ * and is removed from unseen_candidates. Stops when unseen_candidates is empty, at the step's work limit, or after the
+ * channel's last message. Only in the last case is *ret_is_at_end true. */
 static enum err strike_out_seen_senders(struct step *step, bool *ret_is_at_end)
 {
     struct swept_channel *channel = &step->sweep->current;
@@ -255,6 +255,8 @@ static enum err build_drop_command(struct step *step)
 void msg_sweep_confirm(struct msg_sweep *sweep)
 {
     struct swept_channel *channel = &sweep->current;
+
+    /* The last command was built from the last unconfirmed_count candidates of the array. They are done with. */
     for (; channel->unconfirmed_count > 0; channel->unconfirmed_count--) {
         struct window_row *sender = channel->candidates[--channel->candidates_count];
         (void)map_remove(channel->unseen_candidates, sender->from_uid);
@@ -291,6 +293,8 @@ static enum err examine_channel(struct step *step)
     if (map_count(channel->unseen_candidates) == 0)
         return OK;
 
+    /* Stage 2. Only after the channel's last message is it certain that the remaining candidates have none, so stage 3
+     * waits for that. */
     bool is_at_end;
     err = strike_out_seen_senders(step, &is_at_end);
     return err == OK && is_at_end ? build_drop_command(step) : err;
@@ -322,7 +326,8 @@ static enum err examine_window(struct step *step)
             begin_channel(channel, window_peek(&sweep->window)->channel);
         }
 
-        /* The channel is still one that is left out only if the work limit has interrupted the discarding above. */
+        /* examine_channel runs the three stages, or sets is_left_out. If that flag is set already, the work limit has
+         * interrupted the discarding above, and the next step continues it. */
         enum err err = channel->is_left_out ? OK : examine_channel(step);
 
         /* Unreadable data could be a message of any candidate. So leave the channel out, report the damage, and
@@ -331,7 +336,7 @@ static enum err examine_window(struct step *step)
             channel->is_left_out = step->ret->has_damage = true;
         else if (err != OK)
             return err;
-        step->work += LOOKUP_WORK;
+        step->work += LOOKUP_WORK; /* for reading the channel's row */
     }
     return OK;
 }
@@ -363,9 +368,11 @@ enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct w
 {
     *ret = (struct msg_swept){0};
 
-    /* If the caller has not confirmed the last command, its candidates are listed again. */
+    /* Forget the last command. If the caller has not confirmed it, its users are still candidates, and get into a new
+     * command. */
     sweep->current.unconfirmed_count = 0;
 
+    /* A step either examines the user rows in the window, or reads more of them to fill it. */
     enum err err = sweep->window.is_filled ? examine_in_snapshot(sweep, ret)
                                            : window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK);
     return err == OK ? OK : why_set(why, err, "cannot read the senders of slot %u", sweep->slot);

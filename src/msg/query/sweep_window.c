@@ -130,8 +130,8 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
 
     window->read_count += count;
 
-    /* Fewer rows than `limit` mean that the whole index has been read. If some rows did not fit into this window
-     * (needs_another_window), remember its highest row: the next window takes only rows above it. */
+    /* Fewer rows than `limit` mean that the whole index has been read. If some rows did not fit into this window,
+     * remember its highest row: the next window takes only rows above it. */
     window->is_filled = err == OK && count < limit;
     if (window->is_filled && window->needs_another_window)
         replace_with_copy(&window->previous_highest, window_peek(window));
