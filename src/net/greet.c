@@ -94,7 +94,7 @@ static const char *address_of(const struct net *net, const char *name)
     return peer == NULL ? "" : peer->address;
 }
 
-/* Sets `why` for the case that the node called found_name is at `address`, where the node called expected_name should be.
+/* Sets `why` for the case that the node found_name is at `address`, where the node expected_name should be.
  * The advice depends on the probable cause:
  *   - found_name has no cluster yet (may_be_replacement), and no separate address is known for it: it is meant to
  *     replace expected_name.
