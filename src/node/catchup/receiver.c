@@ -58,7 +58,7 @@ enum sink_kind { SINK_BEGIN, SINK_RESUME, SINK_ROWS, SINK_FINISH, SINK_REMOVE };
 
 /* A chunk of a delta is merged with rows that are already stored. This job, on a read thread, loads some of those
  * rows into the cache: they are split into `shares` parts, and it reads part number `share`. */
-struct prefetch {
+struct chunk_prefetch {
     struct node_background_job job;
     struct list link;   /* in op->prefetches */
     struct sink_op *op; /* NULL: the op has been freed */
@@ -77,7 +77,7 @@ struct sink_op {
     struct raft_install install;  /* BEGIN */
     struct buf marker;            /* BEGIN, REMOVE: the encoded install marker; owned */
     struct blob *body;            /* ROWS: the encoded chunk; owned */
-    struct list prefetches;       /* ROWS: struct prefetch. The task waits until they have ended */
+    struct list prefetches;       /* ROWS: struct chunk_prefetch. The task waits until they have ended */
     struct chunk_end end;         /* FINISH */
     receiver_removed *on_removed; /* REMOVE */
     /* results */
@@ -96,7 +96,7 @@ static void sink_op_free(struct sink_op *op)
      * they do not touch the freed op when they end. */
     LIST_EACH (item, &op->prefetches) {
         list_remove(item);
-        CONTAINER_OF(item, struct prefetch, link)->op = NULL;
+        CONTAINER_OF(item, struct chunk_prefetch, link)->op = NULL;
     }
 
     buf_done(&op->marker);
@@ -421,7 +421,7 @@ static void receiver_try_finish(struct group *group)
  * background */
 static void prefetch_run(struct node_background_job *job)
 {
-    const struct prefetch *prefetch = CONTAINER_OF(job, struct prefetch, job);
+    const struct chunk_prefetch *prefetch = CONTAINER_OF(job, struct chunk_prefetch, job);
     struct chunk chunk;
     if (chunk_decode(blob_bytes(prefetch->body), &chunk, /* why */ NULL) == OK)
         msg_sink_read_ahead(job->node->msg, &chunk.rows, prefetch->share, prefetch->shares);
@@ -430,7 +430,7 @@ static void prefetch_run(struct node_background_job *job)
 /* Called on the event loop when one job of prefetch_for_delta has ended, or is dropped. Frees the job. */
 static void prefetch_done(struct node_background_job *job)
 {
-    struct prefetch *prefetch = CONTAINER_OF(job, struct prefetch, job);
+    struct chunk_prefetch *prefetch = CONTAINER_OF(job, struct chunk_prefetch, job);
 
     /* The op is held back from the disk thread until the last of its jobs has ended. */
     list_remove(&prefetch->link);
@@ -447,8 +447,8 @@ static void prefetch_for_delta(struct sink_op *op, uint32_t rows_count)
 {
     uint32_t shares = MIN(rows_count, (uint32_t)NODE_CHUNK_SHARES);
     for (uint32_t i = 0; i < shares; i++) {
-        struct prefetch *prefetch = alloc(sizeof(*prefetch));
-        *prefetch = (struct prefetch){
+        struct chunk_prefetch *prefetch = alloc(sizeof(*prefetch));
+        *prefetch = (struct chunk_prefetch){
             .job = {.lane = NODE_BACKGROUND_READ, .run = prefetch_run, .done = prefetch_done, .forget = prefetch_done},
             .op = op,
             .body = blob_ref(op->body),
