@@ -16,8 +16,8 @@
  *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
  * - An install's target is the last log entry that its rows reflect, and its session is its id.
  *
- * A full install sends all rows, and a delta only those that have changed. With p->must_install_full, it must be a
- * full one, even if log entries or a delta would bring the peer up to date. */
+ * A full install sends all rows, and a delta only those that have changed. If p->must_install_full is set, the peer
+ * gets a full one, even if log entries or a delta would bring the peer up to date. */
 #include "raft/internal.h"
 
 enum { FAILURES_SHIFT_MAX = 5 }; /* how often the delay after a failure doubles */

@@ -247,8 +247,8 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
         /* The peer has refused the install, or could not finish it. After a failed delta, the next attempt is a full
          * install.
          *
-         * The exception is a delta that began too late. For example, it had the changes since entry 100 (install.base),
-         * but a restart has set the peer back to entry 90 (p->applied). A delta since entry 90 can
+         * The exception is a delta whose base the peer has not reached. For example, it had the changes since entry 100
+         * (install.base), but a restart has set the peer back to entry 90 (p->applied). A delta since entry 90 can
          * still succeed. */
         bool had_reached_base = p->install.base <= p->applied;
         if (p->install.kind == RAFT_DELTA && had_reached_base)

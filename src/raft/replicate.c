@@ -286,7 +286,8 @@ void replicate_heartbeats(struct raft *raft)
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
 
         /* The peer copies `number` and `tick` into its reply, to show which heartbeat it answers. A waiting read may
-         * proceed once a majority has returned its number (read.c). The tick shows when the peer still followed.
+         * proceed once a majority has returned its number (read.c). The tick shows when the peer still followed this
+         * leader.
          *
          * In the other direction, `echo` returns the tick from the peer's last reply, so that the peer knows how old
          * this heartbeat is at most. to_boot, the peer's start counter, lets it ignore a tick from before a restart. */

@@ -95,8 +95,8 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
 {
     bool was_leader = raft->role == RAFT_LEADER;
 
-    /* A leader computes up_to_date_tick on demand from its peers' replies, but a follower keeps it in this field. So store
-     * it before the role changes. */
+    /* A leader computes up_to_date_tick on demand from its peers' replies, but a follower keeps it in this field. So
+     * store it before the role changes. */
     raft->up_to_date_tick = state_up_to_date_tick(raft);
 
     if (term > raft->term)
@@ -109,7 +109,7 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
     state_set_leader(raft, leader);
 }
 
-/* Begins a campaign: a pre-vote if `is_prevote`, else an election in a new term. The campaign gets a new number, so that
+/* Begins a campaign: a pre-vote if is_prevote, else an election in a new term. The campaign gets a new number, so that
  * replies to earlier ones are ignored. The caller sends the requests. */
 void state_become_candidate(struct raft *raft, bool is_prevote)
 {
@@ -199,9 +199,9 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     if (tick <= raft->up_to_date_tick || tick > raft->tick)
         return; /* the tick is no news, or lies in the future */
 
-    /* If the commit index is not applied yet, save it and the tick in awaited_*. state_applied sets up_to_date_tick when
-     * it reaches that index. Do not replace an index that is already awaited: if each heartbeat raised it, a replica
-     * that always lags a little would never reach it. */
+    /* If the commit index is not applied yet, save it and the tick in awaited_*. state_applied sets up_to_date_tick
+     * when it reaches that index. Do not replace an index that is already awaited: if each heartbeat raised it, a
+     * replica that always lags a little would never reach it. */
     if (raft->applied >= heartbeat->commit) {
         raft->up_to_date_tick = tick;
         raft->awaited_tick = 0;

@@ -222,8 +222,8 @@ static void set_aside_file(struct raftlog *log, const struct segment *segment)
     buf_append(&log->strays, &segment->number, sizeof(segment->number));
 }
 
-/* Opens the file with this number, and adds it to log->segments. If its header is damaged, discards the file and
- * sets *has_damaged_header instead. Notes in the log if the file has another owner. */
+/* Opens the file with this number, and adds it to log->segments. If its header is damaged, sets the file aside and sets
+ * *has_damaged_header instead. Notes in the log if the file has another owner. */
 static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_damaged_header, struct why *why)
 {
     uint8_t head[SEGMENT_HEAD_BYTES] = {0}; /* stays zero if the file is too short; it then counts as not in use */
@@ -260,7 +260,7 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     return OK;
 }
 
-/* Takes the first `count` segments out of the list, and discards their files. These are not part of the log: for
+/* Takes the first `count` segments out of the list, and sets their files aside. These are not part of the log: for
  * example a file that waits for reuse, or files whose removal was interrupted. */
 static void set_aside_first_segments(struct raftlog *log, uint32_t count)
 {

@@ -499,8 +499,8 @@ static bool pop_unneeded_segment(struct raftlog *log, struct segment *ret)
         if (ret->reused_from == 0)
             ret->reused_from = ret->generation;
 
-        /* The caller makes a reusable file the spare, but only after the lock is released. Set spare_reused_from now, so
-         * that raftlog_get_generations on another thread does not miss the file in between. */
+        /* The caller makes a reusable file the spare, but only after the lock is released. Set spare_reused_from now,
+         * so that raftlog_get_generations on another thread does not miss the file in between. */
         if (is_reusable(log, ret))
             log->spare_reused_from = ret->reused_from;
 
@@ -937,8 +937,8 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
 /* Does one step of a renewal: moves the entries out of the oldest segments, and deletes their files. The renewal is
  * complete when all segments up to the generation log->renew_through are gone.
  *
- * A step blocks all writes, so it handles at most RENEWED_FILES_MAX files. If more remain, it sets log->is_renewal_paused,
- * which asks for a call of raftlog_continue_renewal.
+ * A step blocks all writes, so it handles at most RENEWED_FILES_MAX files. If more remain, it sets
+ * log->is_renewal_paused, which asks for a call of raftlog_continue_renewal.
  *
  * The renewal ends early if the disk is full, or if all its steps together have copied as many bytes as
  * RENEWED_FILES_MAX full files hold. The remaining old segments are then left for the next call of raftlog_renew. */
@@ -1128,7 +1128,7 @@ void raftlog_get_generations(struct raftlog *log, uint32_t *ret_oldest, uint32_t
     *ret_oldest = is_empty ? 0 : log->segments[0].generation;
     *ret_newest = is_empty ? 0 : last_segment(log)->generation;
 
-    /* A reused file is as old as its first generation (`reused_from`; 0 if it is not reused). The last round of the loop
+    /* A reused file is as old as its first generation (reused_from; 0 if it is not reused). The last round of the loop
      * is for the spare file. */
     for (uint32_t i = 0; i <= log->segments_count; i++) {
         uint32_t reused_from = i < log->segments_count ? log->segments[i].reused_from : log->spare_reused_from;

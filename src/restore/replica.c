@@ -68,8 +68,8 @@ static bool has_lost_entries(struct store *store, const struct replica *replica)
 }
 
 /* Finds out how recent a replica is, so that the restore can choose the newest one. Fills in the log positions,
- * known_ms and has_lost_log of *replica, and sets *ret_condition to its condition. Leaves *ret_condition unchanged if the replica is
- * absent. `value` provides the memory for reads. */
+ * known_ms and has_lost_log of *replica, and sets *ret_condition, unless the replica is absent. `value` provides the
+ * memory for reads. */
 static enum err read_positions(struct store *store, struct replica *replica, struct store_value *value,
                                enum replica_condition *ret_condition)
 {
@@ -99,8 +99,8 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
     replica->committed = replica->last;
 
-    /* Advance replica->last and replica->committed through the readable entries. Both raft_state.commit and up_to_date.log_index
-     * are committed indexes, and either can be the higher one. */
+    /* Advance replica->last and replica->committed through the readable entries. Both raft_state.commit and
+     * up_to_date.log_index are committed indexes, and either can be the higher one. */
     uint64_t commit_index = MAX(raft_state.commit, up_to_date.log_index);
     if (end > replica->last.index)
         err = advance_through_log(store, replica, end, commit_index);
@@ -117,9 +117,9 @@ static enum err read_positions(struct store *store, struct replica *replica, str
 
     /* Set known_ms, the time up to which the replica has all acknowledged writes.
      *
-     * Every write that was acknowledged before up_to_date.time_ms has an index up to up_to_date.log_index. So the replica has
-     * all these writes if it is usable up to that index. If it lacks rows, its log cannot be applied and does not
-     * count. */
+     * Every write that was acknowledged before up_to_date.time_ms has an index up to up_to_date.log_index. So the
+     * replica has all these writes if it is usable up to that index. If it lacks rows, its log cannot be applied and
+     * does not count. */
     raft_index usable_to = lacks_rows ? applied.index : replica->last.index;
     if (usable_to >= up_to_date.log_index)
         replica->known_ms = up_to_date.time_ms;

@@ -471,7 +471,7 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
-        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has skipped these, to reuse no message id */
+        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has added this gap to keep ids unique */
         store_reset_log(batch, slot, applied.index, applied.term);
         store_put_hard_state(batch, slot, &(struct raftlog_state){.term = applied.term, .commit = applied.index});
         store_put_config(batch, slot, applied.index, applied.term, buf_bytes(&config));

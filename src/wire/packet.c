@@ -170,8 +170,8 @@ static void write_entry(struct codec *codec, const struct raft_entry *entry, raf
     blob_unref(payload);
 }
 
-/* Decodes one log entry into *ret. Its position is computed from previous_pos, that of the previous entry.
- * *ret gets a copy of the payload, which packet_in_done releases. An invalid entry makes the codec fail. */
+/* Decodes one log entry into *ret. Its position is computed from previous_pos, that of the previous entry. *ret gets a
+ * copy of the payload, which packet_in_done releases. An invalid entry makes the codec fail. */
 static void read_entry(struct packet_codec *frame, struct raft_pos previous_pos, struct raft_entry *ret)
 {
     struct codec *codec = &frame->codec;
