@@ -514,8 +514,8 @@ static void put_deleted_ranges(struct msg *msg, struct slot *slot, struct head *
     /* Forgetting an empty channel can take several commands, and row.forgotten says how far they have come. The channel
      * changes now, so any such attempt must start over. */
     head->row.forgotten = (struct forget_progress){0};
-    /* Until the open batch is written, the store has the old deleted ranges. Code that reads them checks this
-     * number, and writes the batch first. */
+    /* Until the open batch is written, the store has the old deleted ranges. This number tells the lookups of an append
+     * to write the batch first. */
     head->deleted_batch_no = msg->batch_no;
 }
 

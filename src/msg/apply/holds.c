@@ -49,7 +49,7 @@ enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *ent
                      struct why *why)
 {
     /* The head is not used here, but must be in the cache. After each command, msg_apply takes a channel without a
-     * cached head for one that does not exist, and requests a purge of its name (is_about_absent_channel). */
+     * cached head for one that does not exist, and requests a purge of its name (names_absent_channel). */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_to_remove_from(entry->command), &head, why);
     if (err != OK)

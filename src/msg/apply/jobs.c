@@ -376,8 +376,8 @@ static enum err record_selected_channels(struct job_source source, struct row_de
     uint32_t slot_count = store_identity(source.store)->slot_count;
 
     /* Every slot runs the job, but a channel id belongs to only one of them. In the other slots the job selects
-     * nothing, so their rows keep nothing about its channels. That includes foreign_consumers, which lists the readers
-     * of the change feed that do not follow these channels. */
+     * nothing, so their rows need no list of channels. Nor do they need foreign_consumers, which lists the readers of
+     * the change feed that do not follow the job's channels. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;

@@ -133,8 +133,8 @@ static enum err look_up_hole(struct msg *msg, const struct head *head, const str
                              struct original_found *ret, struct why *why)
 {
     /* The hole begins after the channel's last seq, so only ret->tail is needed. row.last_seq is the last seq as of the
-     * latest write of the channel row, and every delete writes that row. If a message was appended since, it cannot be
-     * deleted, so the channel does not end with a deleted range. */
+     * latest write of the channel row, and every delete writes that row. If a message was appended since, it still
+     * exists, so the channel does not end with a deleted range. */
     if (hole->seq > head->last_seq) {
         if (head->row.last_seq < head->last_seq)
             return OK;

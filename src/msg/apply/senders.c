@@ -78,9 +78,9 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
     uint64_t removable_index = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
-    /* (2) The deletes before removable_index have left the delete log, so they are all at or below floor.index. All
-     * nodes have purged the deletes up to proven.purged. If that is below floor.index, the deletes in between may not
-     * be purged yet, so only rows that became idle up to proven.purged qualify. */
+    /* (2) The channel's deletes up to removable_index have left the delete log, so they are all at or below
+     * floor.index. All nodes have purged the deletes up to proven.purged. If that is below floor.index, the deletes in
+     * between may not be purged yet, so only rows that became idle up to proven.purged qualify. */
     if (state->proven.purged < state->floor.index)
         removable_index = MIN(removable_index, state->proven.purged);
 

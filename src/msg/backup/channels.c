@@ -107,8 +107,8 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
     struct row_channel *row = &channel->row;
     uint64_t previous_seq = 0;
 
-    /* Reset all that the row says about messages and deleted ranges. The iterators read `snapshot`, so they do not see
-     * the rows that this function writes. */
+    /* Reset the row's totals and counts; its last seq stays. The iterators read `snapshot`, so they do not see the rows
+     * that this function writes. */
     row->totals_at_last = (struct totals){0};
     row->deleted_count = row->deleted_bytes = row->edited_count = row->first_deleted_end = 0;
     row->longest_deleted = (struct range){0};

@@ -124,8 +124,8 @@ static bool collect_job_index(void *jobs, const struct job_entry *entry)
     return true;
 }
 
-/* Fills backup->job_indexes with the log indexes of the jobs that a differential backup includes: those that have changed
- * after `since`, and the unfinished ones (running, held, or not yet begun in all slots). */
+/* Fills backup->job_indexes with the log indexes of the jobs that a differential backup includes: those that have
+ * changed after `since`, and the unfinished ones (running, held, or not yet begun in all slots). */
 static enum err select_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
@@ -525,8 +525,8 @@ static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
     assert(backup->since != 0);
     for (; backup->sending_channel != NULL; backup->sending_channel = backup->sending_channel->next) {
         struct changed_channel *channel = backup->sending_channel;
-        /* seqs_to_send has the seqs of the edited messages. Add those of the new ones. If the channel spans several chunks,
-         * this is repeated, which does not change the set. */
+        /* seqs_to_send has the seqs of the edited messages. Add those of the new ones. If the channel spans several
+         * chunks, this is repeated, which does not change the set. */
         if (channel->appended.start != 0)
             ranges_add(&channel->seqs_to_send, channel->appended.start, channel->appended.end);
         for (; backup->sending_range < channel->seqs_to_send.count; backup->sending_range++) {

@@ -72,8 +72,8 @@ void undo_free(struct undo *undo)
 
 /* ---- a channel that an undone job has forgotten ------------------------------------------------------ */
 
-/* Adds an empty successor for a forgotten channel. old_channel: that channel in the current source. The successor does not get
- * the old retention limits, because they may have been lifted since. */
+/* Adds an empty successor for a forgotten channel. old_channel: that channel in the current source. The successor does
+ * not get the old retention limits, because they may have been lifted since. */
 static struct listed_channel *add_successor(struct msg_merge *merge, const struct undone_channel *channel,
                                             const struct listed_channel *old_channel)
 {
@@ -135,9 +135,9 @@ static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_c
     ranges_done(&skipped);
 }
 
-/* Sets channel->successor_first_ms to the time of the successor's first message, or to UINT64_MAX if it has none. A returning
- * message must not be later, because times ascend with seqs. The successor's messages are all from newer sources,
- * and so are already written. */
+/* Sets channel->successor_first_ms to the time of the successor's first message, or to UINT64_MAX if it has none. A
+ * returning message must not be later, because times ascend with seqs. The successor's messages are all from newer
+ * sources, and so are already written. */
 static enum err read_successor_first_ms(struct msg_merge *merge, struct undone_channel *channel, struct why *why)
 {
     struct store_iter *iter =
@@ -148,8 +148,9 @@ static enum err read_successor_first_ms(struct msg_merge *merge, struct undone_c
 }
 
 /* Sets *ret_may_return to false if someone may have asked to delete this message after its channel was forgotten, and
- * otherwise to true. Such a request leaves no delete record, because a record would contain the forgotten name. Instead
- * it extends the seal, in a row that the slot keeps under a hash of the name (its pseudonym). */
+ * otherwise to true. While the name is unused, such a request leaves no delete record, because a record would contain
+ * the forgotten name. Instead it extends the seal, in a row that the slot keeps under a hash of the name (its
+ * pseudonym). */
 static enum err check_forgotten_name(struct msg_merge *merge, const struct undone_channel *channel,
                                      const struct backup_row *message, bool *ret_may_return, struct why *why)
 {
@@ -452,8 +453,8 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 {
     const struct msg_merge_options *options = &merge->options;
 
-    /* The undone records have removed deleted_count messages, and `judged_seqs` has those that were found in a source. The
-     * rest stay deleted: no source had them, or the delete log does not reach back to the source that did. */
+    /* The undone records have removed deleted_count messages, and `judged_seqs` has those that were found in a source.
+     * The rest stay deleted: no source had them, or the delete log does not reach back to the source that did. */
     uint64_t judged_count = ranges_size(&channel->judged_seqs);
     if (judged_count < channel->deleted_count) {
         const struct msg_kept unseen = {.count = channel->deleted_count - judged_count,

@@ -330,9 +330,9 @@ static enum err append_other_jobs(struct msg_merge *merge, struct job_range rang
     return merge_check_read(merge, err, why);
 }
 
-/* Fills undo->other_jobs with the jobs that may also want a message deleted which the undo would bring back. These are the
- * unfinished jobs (running, or stopped by a legal hold), and those that have changed since the first undone delete.
- * Jobs that are themselves undone are left out. */
+/* Fills undo->other_jobs with the jobs that may keep a message from returning. These are the unfinished jobs (running,
+ * or stopped by a legal hold), and those that have changed since the first undone delete. Jobs that are themselves
+ * undone are left out. */
 static enum err load_other_jobs(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;

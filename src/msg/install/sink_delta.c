@@ -52,8 +52,8 @@ static enum err remove_old_records(struct msg_sink *sink, struct floor floor, st
 {
     enum err err = OK;
 
-    /* Work in rounds of RECORDS_PER_BATCH records, and write the batch between them to keep it small. A round that finds
-     * fewer records has reached the end of `range`. */
+    /* Work in rounds of RECORDS_PER_BATCH records, and write the batch between them to keep it small. A round that
+     * finds fewer records has reached the end of `range`. */
     for (uint32_t count = RECORDS_PER_BATCH; err == OK && count == RECORDS_PER_BATCH;) {
         struct store_iter *iter =
             store_iter_delete_log(sink->store, NULL, sink->slot, /* channel */ NULL, range.start, range.end);
@@ -315,11 +315,9 @@ static enum err remove_edits(struct msg_sink *sink, struct channel channel, uint
     return err == OK ? OK : sink_fault(sink, err, "index of edited messages", why);
 }
 
-/*
- * Makes room for the deleted range `received`: removes the existing ranges and messages inside it. One call removes at
- * most DELETED_RANGES_PER_BATCH ranges, so it may clear only the first part of `received`. Sets *ret_end to the last seq
- * that is cleared, and *ret_at_end to the running totals at that seq.
- */
+/* Makes room for the deleted range `received`: removes the existing ranges and messages inside it. One call removes at
+ * most DELETED_RANGES_PER_BATCH ranges, so it may clear only the first part of `received`. Sets *ret_end to the last
+ * seq that is cleared, and *ret_at_end to the running totals at that seq. */
 static enum err remove_inside_range(struct msg_sink *sink, struct channel channel, const struct row_deleted *received,
                                     uint64_t *ret_end, struct totals *ret_at_end, struct why *why)
 {
@@ -424,7 +422,7 @@ void sink_unload_channel(struct msg_sink *sink)
     sink->cached_channel.is_loaded = false;
 }
 
-/* Moves to the next deleted range of the channel in sink->cached_channel. After the last one, it closes the iterator. */
+/* Moves to the next deleted range of sink->cached_channel. After the last one, it closes the iterator. */
 static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
 {
     struct sink_channel *channel = &sink->cached_channel;
@@ -440,9 +438,9 @@ static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
     return err == OK ? OK : sink_fault(sink, err, "deleted ranges", why);
 }
 
-/* Prepares for merging the messages of a channel, from `seq` on. Caches in sink->cached_channel the seq of the receiver's last
- * message, and an iterator over its deleted ranges. Does nothing if this channel is cached already. May write the open
- * batch. */
+/* Prepares for merging the messages of a channel, from `seq` on. Fills sink->cached_channel with the seq of the
+ * receiver's last message, and an iterator over its deleted ranges. Does nothing if this channel is cached already. May
+ * write the open batch. */
 static enum err load_channel(struct msg_sink *sink, struct channel channel, uint64_t seq, struct why *why)
 {
     struct sink_channel *loaded_channel = &sink->cached_channel;
