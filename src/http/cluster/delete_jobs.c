@@ -227,8 +227,8 @@ static bool reply_if_missing(struct request *req, const struct job_request *job)
     return true;
 }
 
-/* Fills job->confirmations with the consumers that the job concerns, and whether each has confirmed it. Call it
- * after confirmations_read_consumers has read the consumers. */
+/* Fills job->confirmations with the consumers that the job concerns, and whether each has confirmed it. Call it in the
+ * handler that follows confirmations_read_consumers. */
 static enum err update_confirmations(struct request *req, struct job_request *job, struct why *why)
 {
     const struct job_sum *sum = sum_of(job);

@@ -250,9 +250,8 @@ static void begin_stop_check(struct request *req)
 
 /* Answers GET /readyz: the node is ready if all checks pass that the client has not excluded.
  *
- * With ?maintenance=1, the node must also be safe to stop. The first call, with has_passed_stop_check false, starts to
- * find that out (begin_stop_check). If the node is safe to stop, this function is called again with
- * has_passed_stop_check true, and replies. */
+ * With ?maintenance=1, the node must also be safe to stop. The first call starts to find that out (begin_stop_check).
+ * If the node is safe to stop, this function is called again with has_passed_stop_check true, and replies. */
 static void readyz_answer(struct request *req, bool has_passed_stop_check)
 {
     struct why why = {.err = OK};

@@ -249,7 +249,7 @@ void config_run(struct request *req)
     }
     mutex_unlock(&req->http->config_lock);
 
-    /* There are no values if the HTTP server was started without options.config. The daemon always sets it. */
+    /* There are no values if the HTTP server was started without options.config. lethed always sets it. */
     if (json_array_size(values) == 0) {
         json_decref(values);
         struct why why;

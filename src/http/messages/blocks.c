@@ -2,9 +2,9 @@
 /* Lists and removes blocks, which keep a user from sending. A delete job with `block` sets one (selected.c).
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. Each slot stores a block for itself, so the list
- * merges the users of all slots. A slot scan (slot_scan.h) goes through the slots in order: its callback `build_query` sets
- * a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at the end. The scope of a cursor is
- * a hash that ties it to one list. */
+ * merges the users of all slots. A slot scan (slot_scan.h) goes through the slots in order: its callback `build_query`
+ * sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at the end. The scope of a cursor is a
+ * hash that ties it to one list. */
 #include <stdlib.h>
 
 #include "http/messages/handlers.h"

@@ -2,8 +2,8 @@
 /* GET /v1/channels/{channel_type}/{channel_id} shows the state of one channel. GET /v1/channels lists channels,
  * merged from all slots and sorted by name, or with order=recent by the time of their last message.
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
- * in order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
+ * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots in
+ * order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
  * the end. The scope of a cursor is a hash that ties it to one list. A channel is held while a legal hold forbids
  * deletes and edits in it.
  *
@@ -368,8 +368,8 @@ static enum err visit_slot_channels(struct request *req, struct slot_scan *scan,
     return err;
 }
 
-/* Ends and sends the reply, into which all of state->candidates have been written. Its cursor is the rank after which the
- * next page begins. */
+/* Ends and sends the reply, into which all candidates have been written. Its cursor is the rank after which the next
+ * page begins. */
 static void send_page(struct request *req, struct channels_state *state)
 {
     struct cursor next = {.scope = state->scope};

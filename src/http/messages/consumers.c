@@ -570,7 +570,6 @@ static void continue_delete(struct request *req)
         reply_problem(req, err, &why);
 }
 
-/* Handles the DELETE of a consumer. */
 void consumer_delete_run(struct request *req)
 {
     struct why why = {.err = OK};

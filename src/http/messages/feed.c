@@ -198,8 +198,8 @@ static void mark_unavailable(struct feed *feed, uint32_t slot, uint64_t pause_ms
 }
 
 /* Sets query->progress, so that the query continues after the events that were already sent for its slot. The cursor
- * has the position. Two hints that it does not store save the query some work: the last message sent of a partly sent
- * log entry, and the name of the channel that a scan has reached. */
+ * has the position. Two details are kept outside it. sent_id keeps the query from repeating the messages of a partly
+ * sent log entry. The name of the channel that a scan has reached saves the query some work. */
 static void continue_query_at_cursor(struct feed *feed, struct feed_query *query)
 {
     query->progress = feed_cursor_get(&feed->cursor, query->slot);

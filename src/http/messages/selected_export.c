@@ -101,8 +101,7 @@ static enum err export_next_messages(struct request *req, struct selected_export
 {
     struct stream_query *slot_reader = &export->slot_reader;
 
-    /* The slot is needed in three places: req->slot tells stream_query_read which replica must be up to date, the
-     * query's `slot` says which slot is asked, and selected.slot chooses the rows. */
+    /* req->slot tells stream_query_read which replica must be up to date, and selected.slot chooses the rows. */
     req->slot = export->slot;
     slot_reader->queries_count = 1;
     slot_reader->queries[0] =

@@ -467,9 +467,9 @@ static void run_pass(struct request *req);
 
 /* Starts the READs for the next pass, which runs when they have ended. Returns false if no group needs one.
  *
- * For the request's first pass (is_first_pass), every group gets a linearizable READ, to see every write that was
- * acknowledged before the request. Later, only the groups with needs_read_call get one, and a cheaper read at the
- * leader (NODE_LEADER) will do. */
+ * For the request's first pass, every group gets a linearizable READ, to see every write that was acknowledged before
+ * the request. Later, only the groups with needs_read_call get one, and a cheaper read at the leader (NODE_LEADER) will
+ * do. */
 static bool start_reads(struct request *req, struct sync *sync, bool is_first_pass)
 {
     uint32_t count = 0;
@@ -512,7 +512,8 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     struct why why = {.err = OK};
     uint32_t count = 0;
 
-    /* Count the request towards that limit only once: request_admit_reader sets req->is_reader. */
+    /* Count the request towards the limit on long polls and streams only once: request_admit_reader sets
+     * req->is_reader. */
     if (!req->is_reader && request_admit_reader(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;

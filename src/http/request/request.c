@@ -88,7 +88,7 @@ void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *
     ex->wants_to_wait = true;
     req->calls_count = 0;
     ex->wake_ms = wake_ms;
-    ex->wakes_on_change = false; /* no change of a channel or slot ends this wait early */
+    ex->wakes_on_change = false;
     ex->next_handler = next;
 }
 
@@ -97,7 +97,6 @@ void request_yield(struct request *req, request_handler *next)
     request_wait_until(req, 1, next); /* a time that has passed */
 }
 
-/* request_poll_again polls every POLL_INTERVAL_MS, for at most POLL_MAX_MS. */
 enum { POLL_INTERVAL_MS = 20, POLL_MAX_MS = 2000 };
 
 bool request_poll_again(struct request *req, request_handler *next)

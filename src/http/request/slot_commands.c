@@ -134,8 +134,8 @@ static void send_group(struct request *req)
     send_to_pending(req);
 }
 
-/* Sets *ret_group_size to the number of slots in a group, which is lower for a large command, and reserves the memory for
- * that many copies of the command. */
+/* Sets *ret_group_size to the number of slots in a group, which is lower for a large command, and reserves the memory
+ * for that many copies of the command. */
 static enum err reserve_group_memory(struct request *req, const struct command *command, uint32_t *ret_group_size,
                                      struct why *why)
 {

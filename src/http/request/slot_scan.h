@@ -48,9 +48,9 @@ void slot_scan_start(struct request *req);
 void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_scan next);
 /* Reads the URL parameters `limit` and `consistency` into scan. */
 MUST_USE enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why);
-/* Sends the page that the caller has written to req->out. If the list has another page (scan->has_more_items), adds the cursor
- * `next`, with which the client can ask for it. For JSON, the caller must have closed the array of items, but not the
- * object around it. */
+/* Sends the page that the caller has written to req->out. If the list has another page (scan->has_more_items), adds the
+ * cursor `next`, with which the client can ask for it. For JSON, the caller must have closed the array of items, but
+ * not the object around it. */
 void slot_scan_reply(struct request *req, const struct slot_scan *scan, const struct cursor *next);
 
 #endif

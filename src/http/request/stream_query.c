@@ -92,7 +92,8 @@ static bool may_have_payloads(const struct stream_query *reader)
 }
 
 /* The fast way to read a part: runs the queries on this node's store, without a READ call. If the replica turns out to
- * be missing or out of date, sets reader->needs_read_call. The caller must then ignore the result, and make a READ call. */
+ * be missing or out of date, sets reader->needs_read_call. The caller must then ignore the result, and make a READ
+ * call. */
 static enum err read_without_call(struct request *req, struct stream_query *reader, struct why *why)
 {
     struct node *node = http_node(req->http);
@@ -122,7 +123,7 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
         err = finish_call(req, reader, why);
     } else {
         /* Normally, read this node's store directly. If the replica is missing or out of date, read_without_call sets
-         * needs_read_call, and a READ call is needed. needs_read_call stays set as long as other nodes answer the calls. */
+         * needs_read_call. That flag stays set as long as other nodes answer the calls. */
         if (!reader->needs_read_call)
             err = read_without_call(req, reader, why);
         if (reader->needs_read_call)

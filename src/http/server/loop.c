@@ -158,8 +158,8 @@ static bool can_end(struct loop *loop)
     if (!atomic_load(&loop->http->must_end))
         return false;
 
-    /* `waiting` counts the requests that other threads have yet to return. A thread pushes the request into the
-     * mailbox before it decrements `waiting`, so checking in the other order could miss the request. */
+    /* expected_count counts the requests that other threads have yet to return. A thread pushes the request into the
+     * mailbox before it decrements expected_count, so checking in the other order could miss the request. */
     if (atomic_load(&loop->mailbox.expected_count) != 0 || !mailbox_is_empty(&loop->mailbox))
         return false;
     if (!list_is_empty(&loop->sleepers) || !watch_is_empty(&loop->watch))

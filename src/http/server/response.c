@@ -28,7 +28,7 @@ bool request_is_always_served(const struct request *req)
 
 bool request_is_health_check(const struct request *req)
 {
-    /* /readyz?maintenance=1 does not count: it waits for a check that the node could restart. */
+    /* /readyz?maintenance=1 does not count: it may wait, to find out whether the node is safe to stop. */
     return request_is_always_served(req) && !query_has(&req->query, "maintenance");
 }
 

@@ -3,10 +3,10 @@
  * for a timer, or for a worker thread. Their libmicrohttpd connection is suspended meanwhile. Other threads return a
  * request to its event loop through the loop's mailbox.
  *
- * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
- * sets the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is
- * written one part at a time. A worker is a thread for slow handlers; the disk-read threads are the workers that may
- * wait for the disk. Sleepers are requests that wait until a time. mailbox->expected_count counts the requests that other
+ * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it sets
+ * the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is written
+ * one part at a time. A worker is a thread for slow handlers; the disk-read threads are the workers that may wait for
+ * the disk. Sleepers are requests that wait until a time. mailbox->expected_count counts the requests that other
  * threads have yet to return. */
 #include <string.h>
 
@@ -167,8 +167,7 @@ static void run_next_step(struct exchange *ex)
             response_indent(ex);
     }
 
-    /* ex->cached_answers holds query results that the event loop may have read in advance. They were valid only for this
-     * step. */
+    /* Query results that the event loop has read in advance were valid only for this step. */
     ex->cached_answers = NULL;
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The server's TLS certificate chain and key, from two PEM files. They can be replaced while
- * connections are open. The handshake is done by the library (libmicrohttpd with GnuTLS). Thread:
- * main for open, reload and close; the loop's own for tls_use_in_thread. */
+/* The server's TLS certificate chain and key, from two PEM files. They can be replaced while connections are open. The
+ * handshake is done by the library (libmicrohttpd with GnuTLS). Thread: main for open, reload and close; the loop's own
+ * for tls_use_in_thread. */
 #ifndef HTTP_TLS_H
 #define HTTP_TLS_H
 

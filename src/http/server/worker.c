@@ -95,8 +95,8 @@ static struct exchange *take_next_request(struct worker_pool *pool, uint32_t thr
     }
 
     /* This thread no longer watches the queue. If requests remain, wake another thread to take over, unless one already
-     * checks the queue periodically. If the pool stops and the queue is empty, wake another thread so that
-     * it ends too. */
+     * checks the queue periodically. If the pool stops and the queue is empty, wake another thread so that it ends
+     * too. */
     bool has_requests = !list_is_empty(&pool->requests);
     bool needs_thread = has_requests && !pool->has_polling_thread;
     bool is_finished = !has_requests && pool->must_end;

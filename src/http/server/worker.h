@@ -52,8 +52,8 @@ void worker_stop(struct worker_pool *pool);
  * Thread: any */
 void worker_push(struct worker_pool *pool, struct exchange *ex);
 /* Moves the requests that have waited for at least max_wait_ms to the list *ret, so that the caller can refuse them
- * with 503. Streams, and requests that may have changed data, stay queued. The list is linked by wake_link. Thread:
- * any */
+ * with 503. Streams, and requests that may have changed data, stay queued. The list is linked by wake_link.
+ * Thread: any */
 void worker_remove_overdue(struct worker_pool *pool, uint64_t max_wait_ms, struct list *ret);
 
 #endif

@@ -141,8 +141,7 @@ enum err wukong_read_query_channel(struct request *req, struct why *why)
 }
 
 /* ---- messages ----------------------------------------------------------------------------------- */
-/* Returns the channel id to show. In a conversation of two persons it is the receiver of the
- * message. */
+/* Returns the channel id to show. In a conversation of two persons it is the receiver of the message. */
 static struct bytes receiver_or_channel_id(const struct request *req, const struct msg_message *message)
 {
     if (req->channel.type != WUKONG_PERSON)
