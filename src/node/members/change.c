@@ -569,8 +569,9 @@ static enum err check_no_running_operation(const struct node *node, const struct
     if (change->dry_run || is_allowed_during_operation(node, change))
         return OK;
 
-    /* Slots move only while an operation is running, or back after it was cancelled. In the other states, do not rely
-     * on moving_count below: a new leader of slot 0 counts every slot as moving until the other nodes have reported. */
+    /* Slots move only while an operation is running, or while a cancelled one is undone. In the other states, do not
+     * rely on moving_count below: a new leader of slot 0 counts every slot as moving until the other nodes have
+     * reported. */
     if (operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE)
         return OK;
 

@@ -21,8 +21,8 @@
  *   - If a restore has made one cluster from the other, restored.c decides.
  *
  * A refusal outlasts a restart only if a probe has found the other node, because the operator has chosen that address.
- * Anyone can *call*, that is connect and claim to be such a node. So a call counts only for CALL_VALID_MS. A real member
- * calls for as long as it runs.
+ * Anyone can *call*, that is connect and claim to be such a node. So a call counts only for CALL_VALID_MS. A real
+ * member calls for as long as it runs.
  *
  * A node of an unrelated cluster cannot stop a cluster of several nodes. The exception is its first
  * start: the listed nodes may all have lost their disks, while members that were added later still have data. Those
@@ -308,7 +308,8 @@ void node_called(struct node *node, node_id from, const char *name, const struct
      * listed nodes would begin a new, empty cluster. Only a call from that member can warn them.
      *
      * So a node that is blank, or was until a moment ago, remembers a caller that it does not know. A blank node
-     * then begins no cluster (bootstrap.c). If the cluster has just begun, dispute_if_caller_is_foreign starts a dispute. */
+     * then begins no cluster (bootstrap.c). If the cluster has just begun, dispute_if_caller_is_foreign starts a
+     * dispute. */
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     bool is_or_was_just_blank = members_is_blank(node) || has_just_started_blank;
     if (is_or_was_just_blank && !table_knows_name(&membership->table, name)) {
@@ -470,8 +471,8 @@ enum err grow_rejection(const struct node *node)
 
 /* Called at each tick while an unknown member is recorded. Returns true, and logs an error, if this node's data
  * directory must be taken for an old copy, from before that member was added. Returns false if the suspicion is gone,
- * or cannot be decided yet. If a probe has found the member, a certain result is also stored, so that this node refuses
- * requests after a restart too. */
+ * or cannot be decided yet. If a probe has found the member, and slot 0 has applied its log, the result is also stored,
+ * so that this node refuses requests after a restart too. */
 static bool detect_old_directory(struct node *node)
 {
     struct unknown_member *unknown_member = &node->membership->growth.unknown_member;
@@ -567,13 +568,13 @@ void grow_tick(struct node *node)
     struct growth *growth = &node->membership->growth;
     end_obsolete_dispute(node);
 
-    /* growth->caller_name names a node with data that called this node around its first start (node_called). Once this node
-     * belongs to a cluster, start a dispute if the caller belongs to another one. */
+    /* growth->caller_name names a node with data that called this node around its first start (node_called). Its
+     * cluster can be compared only once this node has one too. */
     if (growth->caller_name[0] != 0 && !members_is_blank(node))
         dispute_if_caller_is_foreign(node);
 
-    /* An unknown member suggests that this node runs on an old copy of its data directory. While seems_old_directory is set,
-     * rejection_update below makes the node refuse all requests. */
+    /* An unknown member suggests that this node runs on an old copy of its data directory. While seems_old_directory is
+     * set, rejection_update below makes the node refuse all requests. */
     if (growth->unknown_member.id != 0)
         growth->seems_old_directory = detect_old_directory(node);
     else

@@ -468,9 +468,9 @@ void table_tick(struct node *node)
     if (!should_reread_table(node))
         return;
 
-    /* Reading from the disk would block the event loop. So reads_are_ready has prefetch_table load the table in the
-     * background, and returns false until that is done; a later tick then tries again. Only the first read after
-     * startup does not wait for that. */
+    /* Reading from the disk would block the event loop. So if the table is not cached, reads_are_ready has
+     * prefetch_table load it in the background, and returns false until that is done; a later tick then tries again.
+     * Only the first read after startup does not wait for that. */
     bool is_first_read = !membership->has_read_table;
     if (is_first_read || reads_are_ready(&membership->table_gate, &node->groups[0], prefetch_table, /* arg */ 0))
         table_refresh(node);

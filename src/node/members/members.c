@@ -114,8 +114,8 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
         if (slot->settled_revision != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->stuck_operation, node->now_ms);
 
-        /* Report by how much the erasure (purge) of a stale replica is late. The value is
-         * negative while there is still time. */
+        /* Report by how much the erasure (purge) of a stale replica is late. The value is negative while there is still
+         * time. */
         bool is_stale = slot->stale.blocked_by != NULL; /* the cause of the delay, set by removal_each_second */
         if (is_stale) {
             int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;

@@ -23,7 +23,7 @@
 static void record_rows(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
-    operation->rows = alloc_array(next->rows_count + 1, sizeof(*operation->rows)); /* + 1: never of size 0 */
+    operation->rows = alloc_array(next->rows_count + 1, sizeof(*operation->rows));
     for (uint32_t i = 0; i < next->rows_count; i++) {
         const struct members_row *row = &next->rows[i];
         const struct members_row *old = members_find(from, row->id);
@@ -42,7 +42,7 @@ static void record_rows(const struct members *from, struct members *next)
 static void record_moves(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
-    operation->moves = alloc_array(next->places_count + 1, sizeof(*operation->moves)); /* + 1: never of size 0 */
+    operation->moves = alloc_array(next->places_count + 1, sizeof(*operation->moves));
     for (uint32_t i = 0; i < next->places_count && i < from->places_count; i++)
         if (!placement_is_equal(&from->places[i], &next->places[i]))
             operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = from->places[i]};

@@ -68,8 +68,8 @@ static bool is_complete(const struct group *group, const struct raft_status *sta
         return false;
 
     /* The leader knows the peer's applied index only from the peer's last packet. In a busy slot, that number is behind
-     * even if the peer keeps up. So expect only what the leader had applied two seconds ago (applied_seconds_ago[2]). If that is
-     * not known yet (0), expect all committed entries. */
+     * even if the peer keeps up. So expect only what the leader had applied two seconds ago (applied_seconds_ago[2]).
+     * If that is not known yet (0), expect all committed entries. */
     raft_index applied_before = membership_of(group)->applied_seconds_ago[2];
     raft_index expected = applied_before == 0 ? status->commit : applied_before;
     bool has_stored = peer->match + MOVE_LAG_MAX >= status->last.index;
@@ -185,8 +185,8 @@ struct config_step {
 };
 
 /* Computes the configuration that the slot's leader should propose next, in ret->config. Returns false if no change
- * is needed or possible now. Always sets ret->has_learner_up and ret->adds_learner, with which the caller limits the number
- * of slots that move at a time. */
+ * is needed or possible now. Always sets ret->has_learner_up and ret->adds_learner, with which the caller limits the
+ * number of slots that move at a time. */
 static bool plan_next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
 {
     assert(!status->config_pending);              /* one change at a time */

@@ -305,8 +305,8 @@ void replace_each_second(struct node *node)
 
         notes->needs_probe = false;
 
-        /* The result arrives in replace_handle_probe, with this number. Until then, suspect_probe_number prevents another
-         * probe. */
+        /* The result arrives in replace_handle_probe, with this number. Until then, suspect_probe_number prevents
+         * another probe. */
         uint64_t number = ++membership->probes_count;
         if (node->world.probe(node->world.arg, number, peer->member.address)) {
             membership->suspect = peer->member.id;

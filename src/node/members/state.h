@@ -90,7 +90,7 @@ struct growth {
         bool is_probed; /* it has answered at an address of 'cluster.members'; otherwise it has only called */
         uint64_t met_ms;
     } unknown_member;
-    bool seems_old_directory; /* this data directory is old: unknown_member is not in slot 0's log either */
+    bool seems_old_directory; /* slot 0 has applied its log or is halted, and the table lacks unknown_member */
     /* Name of a node that is not in the table, and connected while this node was blank or soon after; "": none. */
     char caller_name[NAME_SIZE];
     struct cluster_identity caller_identity;

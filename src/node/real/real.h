@@ -41,11 +41,10 @@ void links_get_stats(void *arg, struct node_link_stats *ret); /* Thread: any */
 struct real_disk {
     struct thread thread;
     /* Thread: loop */
-    struct node_disk_job *loop_job; /* the job that the loop will run itself after this turn; NULL: none */
-    uint64_t
-        excess_us[NODE_DISK_PARTS]; /* by how much recent parts on the loop were too slow (real_disk_record_duration) */
-    uint64_t avoid_loop_until_ms;   /* until then, the disk thread runs all jobs */
-    bool prefers_loop;              /* by the option storage.disk_jobs */
+    struct node_disk_job *loop_job;      /* the job that the loop will run itself after this turn; NULL: none */
+    uint64_t excess_us[NODE_DISK_PARTS]; /* by how much recent parts on the loop were too slow */
+    uint64_t avoid_loop_until_ms;        /* until then, the disk thread runs all jobs */
+    bool prefers_loop;                   /* by the option storage.disk_jobs */
     /* When the loop's thread began to run the current part of a job; 0: it runs none. Whichever thread resets this
      * to 0 continues the event loop */
     atomic_uint_fast64_t loop_part_since_ms;

@@ -275,9 +275,9 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
         }
     }
 
-    /* Jobs have rows of their own, which the loop has not seen. Raise the floor of requested deletes to the last old
-     * job that no member needs, and that comes before every record that must stay. The other floor must be at least as
-     * high. */
+    /* Jobs have rows of their own, which the scan above has not read. Raise the floor of requested deletes to the last
+     * old job that no member needs, and that comes before every record that must stay. The other floor must be at least
+     * as high. */
     raft_index last_old_job = 0;
     if (err == OK)
         err = msg_find_old_jobs(group->node->msg, group->slot, plan->requested_floor_before,

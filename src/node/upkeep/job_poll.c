@@ -66,7 +66,7 @@ static void ask_slot(struct job_poll *poll);
 /* Resets the state for a new poll, which begins with slot 0. The caller then calls ask_slot. */
 static void begin_poll(struct job_poll *poll)
 {
-    /* Fix now which jobs this poll covers, because it must not cover jobs that become old while it runs. */
+    /* Decide now which jobs this poll covers, because it must not cover jobs that become old while it runs. */
     for (slot_id slot = 0; slot < poll->node->groups_count; slot++)
         poll->slots[slot].in_running_poll = poll->slots[slot].for_next_poll;
 
