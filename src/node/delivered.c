@@ -147,7 +147,7 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
         }
 
         /* A CHECK command asks the replica to verify its rows as of this entry, so the disk thread has taken a snapshot
-         * of them. check_snapshot takes ownership of the snapshot. */
+         * of them. check_adopt_snapshot takes ownership of the snapshot. */
         if (entry->snapshot != NULL) {
             check_adopt_snapshot(group, entry->index, entry->term, entry->snapshot);
             entry->snapshot = NULL;

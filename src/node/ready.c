@@ -511,8 +511,8 @@ void ready_run(struct node *node)
         if (disk_job_is_full(node) || is_out_of_time)
             break;
 
-        /* The group is in `later` already during its updates. They may call group_mark_dirty, which leaves a group
-         * alone if it is in a list. */
+        /* Move the group to `later` before carrying out its updates. An update may call group_mark_dirty, which would
+         * put a group that is in no list back into node->dirty. */
         struct group *group = CONTAINER_OF(item, struct group, dirty);
         list_remove(item);
         list_append(&later, item);

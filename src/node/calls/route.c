@@ -313,7 +313,7 @@ void route_drain(struct node *node)
             group_mark_dirty(group);
     }
 
-    /* Keep this node from being elected again. The next call tells each core whether the node may lead, and a node that
+    /* Keep this node from being elected again. disk_report tells each core whether the node may lead, and a node that
      * is stopping may not. */
     disk_report(node);
 }

@@ -310,8 +310,7 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
     prefetch->is_held = true;
     prefetch->missing = missing;
 
-    /* Either step 1 has yet to run and must wait in `awaiting_lookup`, or it has run and step 2 must read the missing
-     * rows. */
+    /* Either step 1 has yet to run, or it has run and step 2 must read the missing rows. */
     if (is_postponed)
         list_append(&group->node->reads->awaiting_lookup, &prefetch->awaiting_link);
     else

@@ -72,8 +72,7 @@ struct space {
     /* Thread: disk, after space_new */
     enum ballast_state ballast;
     bool uses_reserve; /* the last measurement was not RESERVE_UNUSED */
-    /* Set when the reserve comes into use. written_before_reserve: written_bytes at that time. reserve_bytes: its
-     * size. */
+    /* Set when the reserve comes into use: the measured written_bytes at that time, and the size of the reserve. */
     uint64_t written_before_reserve, reserve_bytes;
 
     /* The last measurement. The loop writes these fields, and any thread may read the atomic ones. */
@@ -504,8 +503,8 @@ static node_id choose_leader(const struct group *group)
     const struct node *node = group->node;
     bool refuses_deletes = refuses(node, WORK_DELETES) && node->space->level >= SPACE_FULL;
     if (refuses_deletes) {
-        /* Another leader could at least serve deletes if its free space is above the hard limit (plus a margin of 1
-         * MiB). But the deletes commit only if a majority of the voters has that much space. */
+        /* Another leader could at least serve deletes if its free space is above the hard limit (plus a margin of
+         * 1 MiB). But the deletes commit only if a majority of the voters has that much space. */
         uint64_t threshold_mb = hard_limit_mb(node) + 1;
         return others_can_commit(group, threshold_mb) ? find_successor(group, threshold_mb) : 0;
     }

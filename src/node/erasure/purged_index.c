@@ -50,9 +50,8 @@ const struct purged_index *purged_index_load(struct group *group)
     if (err == OK)
         err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_ERASED, &erased_row);
 
-    /* purge_on_replica_dropped stores DROPPED_ROW in place of the purged index. In the normal case, take both indexes
-     * from their rows. The erased index is at least the purged index, because purging all deletes includes the
-     * erasures. */
+    /* A dropped replica has DROPPED_ROW in place of the purged index. Otherwise take both indexes from their rows. The
+     * erased index is at least the purged index, because purging all deletes includes the erasures. */
     if (purged_row.log_index == DROPPED_ROW.log_index && purged_row.time_ms == DROPPED_ROW.time_ms)
         *purged = dropped_state(group->node);
     else
@@ -102,8 +101,7 @@ void purged_index_advance(struct purged_index *purged, const struct purge_part *
     assert(purged->erasures_through >= part->before.erasures_through);
 
     purged->state = PURGED_CURRENT;
-    purged->erasures_through =
-        MAX(purged->erasures_through, part->target); /* urgent passes can overtake a routine one */
+    purged->erasures_through = MAX(purged->erasures_through, part->target); /* an urgent pass may have got further */
     if (part->scope == PURGE_ALL)
         purged->deletes_through = part->target;
 }

@@ -26,7 +26,7 @@ void group_init(struct group *group, struct node *node, slot_id slot)
 
 void group_mark_dirty(struct group *group)
 {
-    /* group->dirty is the group's link in the node's list. It is empty while the group is not in that list. */
+    /* group->dirty is a list link. If it is not empty, the group is already in node->dirty or in ready_run's list. */
     if (list_is_empty(&group->dirty) && raft_has_update(group->raft))
         list_append(&group->node->dirty, &group->dirty);
 }

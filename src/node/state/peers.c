@@ -45,8 +45,7 @@ void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, s
 
 uint32_t peers_count_wanted_copies(const struct node *node)
 {
-    /* published_unadded_count counts the nodes that are configured, but that the cluster has not added yet. They count
-     * too. Leaving nodes do not. */
+    /* Include the configured nodes that the cluster has not added yet, but not the nodes that are leaving. */
     uint32_t holders = node->published_unadded_count;
     for (uint32_t i = 0; i < node->peers_count; i++)
         holders += node->peers[i].state != MEMBERS_LEAVING;
