@@ -446,8 +446,8 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* If the sender has made the connection, tell the owner of its cluster, so that a blank node does not create a
-     * second one. Do that before returning an error, because the owner must also learn of an incompatible relative. */
+    /* For an incoming connection, tell the owner of this module which cluster has called, so that a blank node does not
+     * create a second one. Do that before returning an error: the owner must also learn of an incompatible relative. */
     err = check_compatible(net, hello, expected, why);
     if (expected == NULL)
         report_caller(net, hello, /* is_compatible */ err == OK);

@@ -375,8 +375,8 @@ static const struct net_link_owner outlet_callbacks = {
     .on_closed = on_outlet_closed,
 };
 
-/* Starts to connect to the peer, trying outlet->addresses from the index address_index on. Returns as soon as one
- * attempt is under way; if that fails later, on_outlet_closed continues. If all fail at once, backs off. */
+/* Starts to connect to the peer, trying outlet->addresses from address_index on. Returns as soon as one attempt is
+ * under way; if that fails later, on_outlet_closed continues. If all fail at once, backs off. */
 static void outlet_try_addresses(struct net_outlet *outlet)
 {
     struct net *net = outlet->peer->net;

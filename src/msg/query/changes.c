@@ -406,8 +406,8 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
     for (uint32_t records_read = 0; err == OK && store_iter_next(iter); records_read++) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
 
-        /* The first record is taken even if the answer is full, so that the reader makes progress. Only the two limits
-         * on counts allow no exception. A scan earlier in this answer may have reached the one on edits. */
+        /* The first record is taken even if the answer is full, so that the reader makes progress. But the limit on
+         * edits must never be exceeded, and a scan earlier in this answer may have reached it already. */
         bool is_at_count_limit = records_read == RECORDS_MAX || lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
         lookup->change->more = is_at_count_limit || (records_read > 0 && is_full(lookup));
         if (lookup->change->more)

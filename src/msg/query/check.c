@@ -190,8 +190,8 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     uint64_t skipped_seqs = skipped_in(walk->channel_row.skipped, (struct range){1, MSG_SEQ_MAX});
     if (skipped_seqs > walk->channel_row.deleted_count)
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped_seqs);
-    walk->channel_row.retention = walk->channel_row.skipped =
-        BYTES_NONE; /* these slices point into check->value, which is reused */
+    /* These slices point into check->value, which is reused. */
+    walk->channel_row.retention = walk->channel_row.skipped = BYTES_NONE;
 
     walk->deleted_ranges = store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX,
                                               /* descending */ false);

@@ -440,8 +440,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* No channel is left, which normally ends the scan. But if the reader has missed delete records, and a
-     * channel was forgotten after the reader's log index, the phase NUMBERS must still tell it so. */
+    /* No channel is left, which normally ends the scan. But if the reader has missed delete records, and a channel was
+     * forgotten after the reader's log index, the phase NUMBERS must still tell it so. */
     if (batch.count == 0) {
         bool may_have_missed_forget = scan->missed_records && walk->state.last_forget_index > walk->progress.index;
         begin_phase(walk, may_have_missed_forget ? FEED_NUMBERS : FEED_NO_SCAN);
@@ -506,7 +506,7 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
     enum err err = list_numbers_in_use(walk, &list, why);
     const uint64_t *used_numbers = (const void *)list.data;
     size_t used_count = list.len / sizeof(*used_numbers);
-    /* Each used number ends at most one gap. Take only as many as this query may send gaps. */
+    /* Each used number ends at most one gap, so a limit on the numbers also limits the gaps that this query sends. */
     size_t batch_count = MIN(used_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
 
     struct range *gaps = arena_alloc(walk->arena, batch_count * sizeof(*gaps));

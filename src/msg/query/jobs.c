@@ -797,9 +797,9 @@ static bool stop_at_first_job(void *arg, const struct row_delete_job *row)
     struct first_unproven *first = arg;
     first->index = row->changed_index;
 
-    /* job_waiting_since_ms tells since when the job has waited for a proof: normally since it began. But the row of a
-     * job whose end was proven long ago can change again, for example when its user is unblocked. Counting from the
-     * beginning would then report a wait of perhaps years, so count from that change. */
+    /* A job has normally waited for its proof since it began. But the row of a job whose end was proven long ago can
+     * change again, for example when its user is unblocked. Counting from the beginning would then report a wait of
+     * perhaps years, so count from that change. */
     uint64_t since_ms = row->ended_index > first->proven_index ? row->began_ms : row->changed_ms;
     first->job_waiting_since_ms = MAX(since_ms, 1); /* 0 would mean that there is no job */
     return false;

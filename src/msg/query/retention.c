@@ -494,7 +494,7 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     checker->ttl_rows_handled++;
 
     /* The message may be gone already, because a delete leaves ttl rows behind. Then only the row must be dropped. To
-     * save a search, first try walk->last_deleted_range, the deleted range that was found for an earlier row. */
+     * save a search, first try the deleted range that was found for an earlier row. */
     bool is_deleted = !checker->view.exists ||
                       (row->seq >= walk->last_deleted_range.start && row->seq <= walk->last_deleted_range.end);
     if (!is_deleted)

@@ -440,8 +440,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
 
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK)
-        err =
-            rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL); /* for the legal holds */
+        err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL); /* for legal holds */
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
         err = read_is_blocked(&walk); /* the counts also say whether a single selected user is blocked */
     if (err == OK)

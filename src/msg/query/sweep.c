@@ -181,8 +181,8 @@ static enum err choose_candidates(struct step *step)
 /* ---- stage 2: the messages -------------------------------------------------------------------- */
 
 /* Stage 2: reads the channel's messages from next_seq on. A candidate who has sent one of them must keep the user row,
- * and is removed from unseen_candidates. Stops when unseen_candidates is empty, at the step's work limit, or after the
- * channel's last message. Only in the last case is *ret_is_at_end true. */
+ * and is removed from unseen_candidates. Stops when none is left, at the step's work limit, or after the channel's last
+ * message. Only in the last case is *ret_is_at_end true. */
 static enum err strike_out_seen_senders(struct step *step, bool *ret_is_at_end)
 {
     struct swept_channel *channel = &step->sweep->current;
