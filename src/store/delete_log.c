@@ -80,9 +80,9 @@ static uint64_t visit_seq_index_rows(struct store_batch *batch, uint32_t slot, c
         return 1;
     }
 
-    /* The index serves to find the record that has deleted a seq, so it leaves out other records that have deleted
-     * nothing. An example is an erasure (a request to remove the bytes from the files at once) of messages that were
-     * already deleted. That does not count as a note. */
+    /* The index serves to find the record that has deleted a seq, so it leaves out a record that is not a note but has
+     * deleted nothing. An example is an erasure (a request to remove the bytes from the files at once) of messages that
+     * were already deleted. */
     if (row->deleted_count == 0)
         return 0;
 

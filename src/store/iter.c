@@ -52,12 +52,12 @@ struct store_iter {
     bool has_pending_seek; /* the next move is a seek to seek_seq */
     enum err err;
     struct engine_iter *engine_iter; /* owned */
-    uint64_t last_log_index;         /* KIND_ENTRIES */
+    uint64_t last_log_index;         /* KIND_ENTRIES: of the last entry to return */
     union {
         uint64_t next_log_index; /* KIND_ENTRIES */
         uint64_t seek_seq;       /* KIND_MESSAGES and KIND_DELETED */
     };
-    uint64_t lowest_seq;                    /* that the caller has asked for */
+    uint64_t lowest_seq;                    /* the start of the requested range of seqs */
     const struct store_snapshot *snapshot;  /* KIND_DELETE_CHANNEL_INDEX: for reading the records */
     struct store_snapshot *own_snapshot;    /* owned; may be NULL */
     struct range known_range;               /* the deleted range from store_iter_expect_deleted_range; start 0: none */

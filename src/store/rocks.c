@@ -533,7 +533,7 @@ static void watch_for_slow_moves(struct rocks_iter *it, enum move move)
     if (is_step(move) && it->iter.valid)
         it->bytes_since_check += it->iter.value.len + ROW_BYTES;
     else
-        it->bytes_since_check += CHECK_EVERY_BYTES; /* a seek, or the end of the rows, is timed at once */
+        it->bytes_since_check += CHECK_EVERY_BYTES; /* a seek, or the end of the rows, is checked at once */
 
     if (it->bytes_since_check >= CHECK_EVERY_BYTES) {
         it->bytes_since_check = 0;
@@ -670,8 +670,8 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     set_cache_capacity(rocks);
 
     /* The column families share the write-ahead log, so RocksDB can delete a log file only after both are flushed. The
-     * delete log is quick to flush and goes first. Rows that it gets between the two flushes keep another log file
-     * alive, so that time should be short.
+     * one that is flushed first can get new rows before the second flush begins, and these keep another log file alive.
+     * To keep that time short, start with the delete log, which is quick to flush.
      *
      * A FAILPOINT lets a test crash the process here. That is meant for the real database, not for the temporary one
      * (is_scratch) in which a starting node checks that purges work. */
@@ -944,8 +944,8 @@ static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
     if (err != OK)
         return err;
 
-    /* The preview is a temporary directory in /dev/shm that shows the log as if it ended at the gap, by links into
-     * /proc. The open reads the whole log into memory, so the preview is not needed afterwards. */
+    /* The preview is a temporary directory that shows the log as if it ended at the gap. It needs /dev/shm and /proc.
+     * The open reads the whole log into memory, so the preview is not needed afterwards. */
     struct rocks_wal_preview preview;
     err = rocks_preview_cut(&rocks->gap_cut, &preview, why);
     if (err == OK) {

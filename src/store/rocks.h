@@ -28,7 +28,7 @@ struct rocks_space {
     /* Guarded by `lock`. must_end: the thread must exit. has_manual_compaction: a manual compaction is running, which
      * the thread aborts if space runs out. has_aborted: the thread has aborted that compaction. */
     bool must_end, has_manual_compaction, has_aborted;
-    struct mutex options_lock; /* for changing RocksDB's options; if both are needed, take `lock` first */
+    struct mutex options_lock; /* for changing RocksDB's options; if `lock` is needed too, take it first */
     bool is_auto_compaction_on[ROCKS_COLUMN_FAMILIES]; /* guarded by `options_lock` */
 };
 
@@ -122,7 +122,7 @@ uint64_t rocks_bytes_between(struct rocks *rocks, enum rocks_column_family cf, s
 MUST_USE enum err rocks_check_damage(struct rocks *rocks, struct why *why);
 /* Records that a table is damaged, and returns ERR_CORRUPT. */
 enum err rocks_record_damage(struct rocks *rocks, const char *error);
-enum err rocks_convert_read_error(struct rocks *rocks, char *error); /* converts and frees RocksDB's error of a read */
+enum err rocks_convert_read_error(struct rocks *rocks, char *error); /* frees `error` */
 /* Returns new read options for an iterator. The caller owns them. */
 rocksdb_readoptions_t *rocks_scan_options_new(const struct engine_snapshot *snapshot); /* snapshot may be NULL */
 enum { ROCKS_PERF_DISABLE = 1, ROCKS_PERF_COUNT = 2 };                                 /* for rocksdb_set_perf_level */

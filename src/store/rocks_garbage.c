@@ -194,8 +194,8 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     rocksdb_readoptions_t *options = rocks_scan_options_new(search->purge->snapshot);
     rocksdb_readoptions_set_fill_cache(options, 0);
 
-    /* The counters miss the keys under a range tombstone, so read as if there were no range tombstones. The rows that
-     * one removes then pass for live. That is safe: find_range_tombstones reports the tombstone itself, and RocksDB
+    /* The counters miss the keys under a range tombstone, so read as if there were no range tombstones. The rows under
+     * them then look like live rows. That is safe: find_range_tombstones reports each tombstone itself, and RocksDB
      * drops it only after its rows. */
     rocksdb_readoptions_set_ignore_range_deletions(options, 1);
     rocksdb_readoptions_set_iterate_lower_bound(options, (const char *)range->start.data, range->start.len);

@@ -63,7 +63,7 @@ bool rocks_has_space_for_flush(struct rocks *rocks)
 static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family cf)
 {
     /* The property is a text with one line for each level: its number, its files, and its size in whole MiB. One MiB
-     * is added to each size, because it may be rounded down. After the first round, `line` points to the newline
+     * is added to each size, because it may be rounded down. After the first iteration, `line` points to the newline
      * before a line, which sscanf skips. */
     char *level_stats = rocksdb_property_value_cf(rocks->db, rocks->handles[cf], "rocksdb.levelstats");
     uint64_t bytes = UINT64_MAX;

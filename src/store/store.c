@@ -463,7 +463,8 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
  * its last batch. Later batches may be missing, as after a power cut: nothing relies on them, and the Raft log still
  * has their entries.
  *
- * The number of the last synced batch is in the promise file. If `promise` is NULL, the check is skipped. */
+ * The number of the last synced batch is in the promise file. If `promise` is NULL, this checks only that no batch
+ * before the last one is missing. */
 static enum err check_batches(struct engine *engine, struct promise *promise, uint64_t *ret_last, struct why *why)
 {
     enum err err = engine->ops->read_last_batch(engine, ret_last, why);
