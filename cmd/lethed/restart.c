@@ -96,8 +96,8 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     return err;
 }
 
-/* Checks that no other address in the array `wanted` has the port of wanted[at]. The hosts are not
- * compared, because two can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. */
+/* Checks that no other address in the array `wanted` has the port of wanted[at]. The hosts are not compared, because
+ * two can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. */
 static enum err check_port_is_unique(const struct listen_option *wanted, size_t at, struct why *why)
 {
     unsigned long port = port_of(wanted[at].address); /* 0 asks for any free port, so it cannot collide */

@@ -283,7 +283,7 @@ static void print_report(const struct arguments *arguments, const struct restore
                "repeat them.\n",
                report->spread.jobs_cancelled);
 
-    /* Seqs are skipped so that no new message gets the seq of one that was written after the backup, and is lost. */
+    /* Messages written after the backup are lost. Seqs are skipped so that no new message reuses one of theirs. */
     printf("The new cluster has the identity %s. Each channel skips at least %" PRIu64 " seqs.\n"
            "If the old cluster still serves, do not start this directory as one of its nodes. A node that has lost\n"
            "its data needs no restore: start it empty, and it gets its data from the others.\n"

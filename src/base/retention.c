@@ -46,7 +46,7 @@ enum err retention_check_rules(const struct retention_rules *rules, struct why *
 {
     bool is_empty = rules->count == 0 && rules->holds.count == 0;
     /* Adding a rule or a hold raises the revision, so revision 0 must be empty. The revision must also fit into an
-     * integer of the HTTP API, which has at most the value INT64_MAX. */
+     * integer of the HTTP API, whose maximum is INT64_MAX. */
     bool has_bad_revision = (rules->revision == 0 && !is_empty) || rules->revision > INT64_MAX;
     if (rules->count > RULES_MAX || has_bad_revision)
         return why_set(why, ERR_BAD_PARAMETER, "too many rules, or an invalid revision");

@@ -143,8 +143,8 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     return record;
 }
 
-/* Returns `bit` if job.withheld.<name> is true, and otherwise 0. For example, "withheld": {"from_uid":
- * true} says that the job has selected messages by user, but that the document leaves the name out. */
+/* Returns `bit` if job.withheld.<name> is true, and otherwise 0. For example, "withheld": {"from_uid": true} says that
+ * the job has selected messages by user, but that the document leaves the name out. */
 static uint8_t bit_if_withheld(const struct jvalue *job, const char *name, uint8_t bit)
 {
     return get_bool(find_field(job, "withheld"), name) ? bit : 0;

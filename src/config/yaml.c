@@ -213,8 +213,7 @@ static enum err read_mapping(struct loader *loader, unsigned depth)
     if (depth > DEPTH_MAX)
         return fail_at_event(loader, "too many levels");
 
-    /* Each iteration reads one key and its value. The key is appended to loader->key_path, and cut off again
-     * afterwards. */
+    /* Each iteration reads one key and its value. The key is appended to loader->key_path only for that time. */
     size_t path_len = strlen(loader->key_path);
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_MAPPING_END_EVENT) {

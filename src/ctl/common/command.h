@@ -183,8 +183,8 @@ int ctl_write(struct bytes bytes);
 int ctl_write_and_free(struct buf *text); /* like ctl_write, and frees text */
 /* Appends a JSON document in the output format that the user has chosen. With `-o json`, it is indented. With `-o
  * ndjson` (one JSON value per line), `list` names an array in the document, such as "jobs", and only its items are
- * appended, one per line. If `list` is NULL, the whole document becomes one line. If `list` is given and
- * the document is not valid JSON, -o ndjson appends nothing. */
+ * appended, one per line. If `list` is NULL, the whole document becomes one line. If `list` is given and the document
+ * is not valid JSON, -o ndjson appends nothing. */
 void ctl_append_json(const struct ctl *ctl, struct bytes json, const char *list, struct buf *out);
 /* Like ctl_append_json, but writes to stdout. */
 int ctl_write_json(const struct ctl *ctl, struct bytes json, const char *list);

@@ -68,7 +68,7 @@ static void append_job_summary(const json_t *job, bool draws_bar, struct buf *ou
         buf_printf(out, " %d %%", percent);
     }
 
-    /* A job that deletes messages counts them. It may not delete those that are under a legal hold. */
+    /* A delete job counts the messages that it has deleted, and those that a legal hold has made it keep. */
     if (json_object_get(job, "message_count") != NULL)
         buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     if (jtree_get_u64(job, "held_message_count", 0) > 0)

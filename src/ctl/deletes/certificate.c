@@ -258,7 +258,7 @@ static void set_verdict(struct finding *finding, enum verdict verdict, const cha
 }
 
 /* Parses the document, and checks its signatures with the public keys that the document itself contains. On failure,
- * the verdict is "forged", or "cannot be checked" if the document has an unknown format. */
+ * the verdict is "forged", or "cannot be checked" if the file does not look like JSON or has an unknown format. */
 static void parse_and_check_signatures(struct bytes document, struct arena *arena, struct finding *finding)
 {
     enum err err = certificate_verify(document, arena, &finding->certificate, &finding->why);

@@ -144,8 +144,8 @@ static int list_newest(struct ctl *ctl, const char *path)
      * in batches, instead of sorting after each record. */
     struct newest newest = {.limit = (size_t)limit,
                             .records = alloc_zero(2 * (size_t)limit * sizeof(struct listed_delete))};
-    int code =
-        ctl_each_list_item(ctl, path, "deletes", /* limit */ UINT64_MAX, add_record, &newest, /* ret_more */ NULL);
+    int code = ctl_each_list_item(ctl, path, "deletes", /* limit */ UINT64_MAX, add_record, &newest,
+                                  /* ret_has_more_items */ NULL);
     sort_and_drop_old(&newest);
     if (code == CTL_OK)
         code = show_newest(ctl, &newest);

@@ -196,8 +196,8 @@ static void append_found(const char *dir, const struct ctl_found *found, struct 
     buf_append_string(out, "\n");
 }
 
-/* Searches a directory for hashes of payloads, and adds the result to out and to json. Sets *verdict to
- * CTL_REFUSED if a hash is found. */
+/* Searches a directory for hashes of payloads, and adds the result to out and to json. Sets *verdict to CTL_REFUSED if
+ * a hash is found. */
 static int search_hashes(const struct drill *drill, const char *dir, struct buf *out, json_t *json, int *verdict)
 {
     struct ctl_found found = {.first_match = BUF_INIT};

@@ -245,7 +245,7 @@ static int export_matching_channels(struct export *export)
         client_url_append_query_u64(&path, "channel_type", flags->channel_type);
 
     int code = ctl_each_list_item(export->ctl, buf_string(&path), "channels", /* limit */ UINT64_MAX,
-                                  export_listed_channel, export, /* ret_more */ NULL);
+                                  export_listed_channel, export, /* ret_has_more_items */ NULL);
     buf_done(&path);
     return code;
 }

@@ -135,7 +135,7 @@ static int run_import(struct import *import)
     import_read_all(import);
     end_workers(import);
 
-    /* Each worker has set the limits of its own channels. The retention rules and blocked users remain. They are not
+    /* Each worker has set the limits of its own channels. The retention rules and blocked users come last. They are not
      * set if a line has failed, because they could delete or refuse its message when the user imports it again. */
     import_apply_settings(import, import->ctl->client, &import->cluster_settings,
                           /* has_failed_lines */ import->counts[FAILED] > 0);
