@@ -19,7 +19,8 @@
 enum { FEED_ITEMS_MAX = 1024, FEED_EVENTS_MAX = 4 * FEED_ITEMS_MAX };
 
 /* A reader's progress in one slot. `index`: the reader has all changes up to this log index. A cursor stores only
- * `index` and `scan`. The other fields save the next query some work, and may be zero. */
+ * `index` and `scan`. The other fields may be zero. The next query then repeats the messages of a partly sent entry,
+ * or has to look up the name of the channel. */
 struct feed_progress {
     uint64_t index;
     struct feed_scan scan;
