@@ -173,7 +173,7 @@ static enum err blame_if_source_fault(const struct restore_source *source, enum 
 /* ---- a replica ------------------------------------------------------------------------------------- */
 
 /* Passes the slot's replica to the merge, with its Raft log applied up to slot->replica_end. Its rows are not read
- * if the merge lacks nothing. */
+ * if newer sources have already supplied all that the merge needs. */
 static enum err read_replica(struct slot_fill *slot, struct why *why)
 {
     const struct replica *replica = slot->unread_replica;

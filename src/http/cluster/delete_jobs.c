@@ -364,7 +364,8 @@ static void reply_with_certificate(struct request *req, const struct job_request
 }
 
 /* Sets view->items, the list that tells the client which slots and replicas a running job waits for. A job in any other
- * state gets an empty list. req->calls[i] has the leader's answer on the replicas of the part job->open_parts[i]. */
+ * state gets an empty list. For each part job->open_parts[i], req->calls[i] has asked the slot's leader how far each
+ * replica has applied the Raft log. */
 static void set_view_items(struct request *req, const struct job_request *job, struct job_view *view)
 {
     /* A part needs one item for its slot, and one for each replica that the leader's answer can have. */
@@ -380,9 +381,8 @@ static void set_view_items(struct request *req, const struct job_request *job, s
     }
     view->items = items;
 
-    /* The caller has set view->items_count to the number of parts that the job waits for (0 unless it runs): in the
-     * JSON, a part and its replicas form one element. job->open_parts has at most SHOWN_SLOTS_MAX of these parts, so
-     * tell the client how many are not shown. */
+    /* The list shows at most SHOWN_SLOTS_MAX slots, so tell the client how many are left out. view->items_count is not
+     * the length of the array: the caller has set it to the number of all slots that the job waits for. */
     view->items_left_out = view->items_count - shown_parts_count;
 }
 

@@ -267,8 +267,10 @@ static void show_or_cancel(struct request *req, bool cancels)
     struct why why = {.err = OK};
     const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
 
-    /* Even an invalid id has a provider, which replies that there is no such job. */
-    uint64_t number_in_id = 0; /* a node id, or a revision of the member table */
+    /* Some ids contain a number that the provider needs to find the job: "members-<revision>" has a revision of the
+     * member table, and "<node>-..." has the node that runs the job. Even an invalid id has a provider, which replies
+     * that there is no such job. */
+    uint64_t number_in_id = 0;
     const struct provider *provider = provider_of_id(req->name, &number_in_id);
 
     enum err err = cancels ? json_fields_parse(req, &body, &why) : OK;

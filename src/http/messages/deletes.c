@@ -4,12 +4,12 @@
  * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. A short delete of
  * given seqs needs no read (needs_preview).
  *
- * Terms: A seq is the number of a message in its channel. A linearizable read sees every write that was acknowledged
- * before it began. Its result, the preview, has the ranges and counts that the delete would have. The form of a
- * request is its way to select messages. A long delete is sent as several commands, its parts (delete_parts.h).
- * `clamp` cuts a range at the channel's last seq, and `erase` removes the messages' bytes from the files at once. A
- * channel is held while a legal hold forbids deletes and edits in it. A forgotten channel is an empty one that was
- * removed together with its name.
+ * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel. A
+ * linearizable read sees every write that was acknowledged before it began. Its result, the preview, has the ranges and
+ * counts that the delete would have. The form of a request is its way to select messages. A long delete is sent as
+ * several commands, its parts (delete_parts.h). `clamp` cuts a range at the channel's last seq, and `erase` removes the
+ * messages' bytes from the files at once. A channel is held while a legal hold forbids deletes and edits in it. A
+ * forgotten channel is an empty one that was removed together with its name.
  *
  * An undo is a restore that takes back chosen deletes. The demand of a request covers the messages that it asks to
  * delete but that are gone already; it is recorded so that no undo brings them back. */
@@ -93,7 +93,10 @@ static void set_ranges(struct request *req, struct delete_state *state, const st
 }
 
 /* Reads `list`, the member `ranges` or, if are_ranges is false, `seqs`, and makes the request a delete of those
- * seqs. The list may be empty only if it is a plan: the ranges that a dry run of `keep` or `before` has found. */
+ * seqs.
+ *
+ * An empty list is an error, except with has_plan. In that case the client confirms a dry run of `keep` or `before` by
+ * sending back the ranges that the dry run has found, and there may have been none. */
 static enum err read_seq_list(struct request *req, const struct jvalue *list, bool are_ranges,
                               struct delete_state *state, struct why *why)
 {
@@ -474,7 +477,8 @@ static void start_or_reject_delete(struct request *req, struct delete_state *sta
     }
 
     if (!needs_preview(state)) {
-        /* No preview has compared the ranges with the last seq. The slot does that when it applies the command. */
+        /* No preview has compared the ranges with the last seq. That check happens when the command is applied from the
+         * Raft log. */
         state->parts.is_unchecked = true;
         send_ranges(req, state, state->request.ranges, state->request.ranges_count);
         return;

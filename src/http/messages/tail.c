@@ -11,8 +11,7 @@
  * Terms: A seq is the number of a message in its channel. A position says how much of a channel a client knows: its
  * messages up to a seq, and its deletes and edits up to an index of the Raft log. A history is the life of a cluster
  * between two restores. A position with the history 0 is empty. A delete record is the stored description of one
- * delete. A `head` event reports the channel's first and last seq, and keeps the stream alive. A READ is a call to
- * the node that ends when the request's queries can be answered. */
+ * delete. A `head` event reports the channel's first and last seq, and keeps the stream alive. */
 #include <inttypes.h>
 
 #include "http/messages/delete_reply.h"
@@ -148,7 +147,7 @@ static struct msg_changes_query changes_query_of(struct request *req, const stru
 }
 
 /* The stream's callback, which runs whenever the client can take more data. Writes the changes since the stream's
- * position, or waits for the next one. */
+ * position, or waits if there are none. */
 static enum stream_next write_next_part(struct request *req)
 {
     struct tail_stream *tail = req->stream_state;
@@ -171,7 +170,8 @@ static enum stream_next write_next_part(struct request *req)
 
     const struct msg_changes *changes = &source->answers[CHANGES_QUERY].changes; /* has one item, for this channel */
 
-    /* The item fails only if a restore has made the position invalid. The client is told when it reconnects. */
+    /* The channel's item has an error only if a restore from a backup has made the client's position invalid. End the
+     * stream: the client gets the error when it reconnects with that position. */
     if (changes->items[0].err != OK)
         return STREAM_ENDS;
 

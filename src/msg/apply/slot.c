@@ -28,6 +28,9 @@
  * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
  * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
  * - A *generation* is the dedup rows of one period of time, which expire together.
+ * - The command FORGET removes an empty channel together with its name. The channel is then *forgotten*.
+ * - A *user row* says that a user has written in a channel. The command DROP_SENDERS removes the rows of users who have
+ *   no message left there.
  * - A *purge* removes deleted bytes from a node's files. */
 #include <stdlib.h>
 
@@ -278,7 +281,8 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
         err = codec_is_done(&codec) ? OK : bad_value(slot, "state", why);
     }
 
-    /* Of MEMBERS, keep only the revision and the hash, which the next MEMBERS command needs. */
+    /* Of MEMBERS, keep only the revision and the hash. A command that replaces the member table must subtract the old
+     * table's hash from the slot's digest. */
     if (err == OK)
         err = read_value(store, snapshot, slot, STORE_SLOT_MEMBERS, &value, &bytes, why);
     if (err == OK && bytes.len != 0) {

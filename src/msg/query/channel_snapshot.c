@@ -13,7 +13,7 @@
  * - The channel row has the channel's counts. A send does not write it, so messages can follow its last_seq. Its
  *   first_deleted_end is the end of the deleted range that begins at seq 1.
  * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
- *   up to that one, as they were first stored. Later edits differ from them by their "excess".
+ *   up to that one, as they were first stored. An edit does not change them.
  * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
  * - Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
  *   ranges.

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * msg_ask, which passes a struct msg_query to the function for its kind. Also msg_visit_changed, which lets other
- * modules read the recent changes (msg/recent.h).
+ * The entry point for queries of stored messages, channels and deletes: msg_ask passes a struct msg_query to the
+ * function for its kind. This file also has msg_visit_changed, which tells other modules which channels have changed
+ * recently (msg/recent.h).
  *
  * Terms:
  * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.

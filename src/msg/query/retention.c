@@ -235,10 +235,11 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
     enum { EDITS_MAX = 2000 };
 
     /* A "run" is consecutive messages that are neither deleted nor edited. Its size is the difference of the running
-     * totals at its ends. Runs are separated by "breaks": deleted ranges and edited messages. The loop passes one run
-     * and one break at a time, and subtracts their sizes from bytes_to_free, until it comes to a run that is large
-     * enough. find_in_run then searches that run. If the breaks run out, it is the last run, which ends with the
-     * channel. */
+     * totals at its ends. Runs are separated by "breaks": deleted ranges and edited messages. The totals still count
+     * the original sizes of those messages, so each break is measured separately.
+     *
+     * The loop passes one run and one break at a time, and subtracts their sizes from bytes_to_free. It stops at a run
+     * that is large enough, or at the run after the last break. find_in_run then searches that run. */
     uint64_t run_start = 1, run_end = view->last_seq;
     uint64_t total_before_run = 0, total_after_run = view->totals.bytes;
     struct breaks breaks = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, run_end, /* descending */ false)};
@@ -650,13 +651,13 @@ static enum err scan_channels(struct checker *checker, struct why *why)
         view->row = *store_iter_channel_row(iter);
         err = check_channel(checker, result, may_have_ttls(view, checker->arena, &next_with_ttls), why);
 
-        /* Remove the channel from the result again if it never needs a check and is not damaged. This loses no delete,
-         * because check_channel gives every channel with a command a due time. */
+        /* Remove the channel from the result again if it never needs a check and is not damaged. This loses no delete:
+         * if check_channel finds something to delete, it always schedules another check. */
         if (result->due.due_ms == MSG_NEVER && !result->is_damaged)
             ret->count--;
 
-        /* Stop when this scan has read SCAN_READS_MAX channels, or has kept SCAN_CHECKS_MAX of them. The result already
-         * had query->count channels before the scan. */
+        /* Stop when this scan has read SCAN_READS_MAX channels, or has kept SCAN_CHECKS_MAX of them. The first
+         * query->count channels of the result are not from the scan: the query has asked for them by name. */
         if (channels_read == SCAN_READS_MAX || ret->count - checker->query->count == SCAN_CHECKS_MAX) {
             ret->next = view->channel;
             break;
@@ -863,16 +864,19 @@ static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_
     return err;
 }
 
-/* Counts what lifting the hold would delete in the channels after query->after. It stops early after SCAN_CHECKS_MAX
- * channels, or when count_lifted_channel has left some ttl rows for the next query (ret->ttl_place). It then sets
- * ret->next, which is empty on entry, to the last channel examined. */
+/* Counts what lifting the hold would delete in the channels after query->after.
+ *
+ * One query does a limited amount of work. It stops after SCAN_CHECKS_MAX channels, or in the middle of a channel that
+ * has too many ttl rows. So that the next query can continue, ret->next (empty on entry) is then set to the last
+ * channel examined, and ret->ttl_place says where the unread ttl rows of that channel begin. */
 static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
 {
     struct view *view = lift->view;
     struct msg_rules *ret = lift->ret;
     const struct selection *filter = &lift->filter;
 
-    /* An exact id serves as a prefix too. count_lifted_channel skips the longer ids that this finds. */
+    /* The iterator selects channels by prefix. For a hold on exactly the channel "a", it therefore also finds "ab",
+     * which count_lifted_channel skips. */
     struct bytes prefix = filter->channel_id.len > 0 ? filter->channel_id : filter->channel_prefix;
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot,
                                                   type_filter_get(filter->channel_type), prefix, lift->query->after);

@@ -236,8 +236,10 @@ static enum err find_old_before(struct node *node, slot_id slot, raft_index fron
 static enum err raise_past_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
                                raft_index *ret_last_old)
 {
-    /* The records before old_before are old, even if they are dated in the future. If this search fails, the scan
-     * below is harmless: the error is returned at the end, and the caller discards the plan. */
+    /* A record that was written while the clocks were ahead can be dated in the future. Such a record counts as old if
+     * an old record follows it in the log. old_before is the log index of an old record, or 0.
+     *
+     * An error of find_old_before is returned only at the end. The caller then discards the plan. */
     raft_index old_before;
     enum err err = find_old_before(group->node, group->slot, bounds->front, bounds->retention_cutoff_ms, &old_before);
 
@@ -276,8 +278,8 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
     }
 
     /* Jobs have rows of their own, which the scan above has not read. Raise the floor of requested deletes to the last
-     * old job that no member needs, and that comes before every record that must stay. The other floor must be at least
-     * as high. */
+     * old job that no member needs, and that comes before every record that must stay. plan->floor_after must never be
+     * below the floor of requested deletes, so raise it too. */
     raft_index last_old_job = 0;
     if (err == OK)
         err = msg_find_old_jobs(group->node->msg, group->slot, plan->requested_floor_before,
@@ -443,8 +445,8 @@ static void record_delay(struct group *group, const struct collection_plan *plan
     if (plan->overdue_ms == 0)
         return;
 
-    /* plan->awaited is the job or erasure at which step 3 has stopped, if any. If it lacks its proof, some node has not
-     * purged it yet. plan->held_by lists the members that have not applied the old records. */
+    /* plan->awaited is the job or erasure that keep_awaited has kept for its certificate, if any. If it lacks its
+     * proof, some node has not purged it yet. plan->held_by lists the members that have not applied the old records. */
     bool lacks_proof = plan->awaited.index != 0 && !plan->awaited.is_proven;
     if (replica_is_halted(group)) {
         owed->blocked_by = "damaged";
@@ -452,7 +454,7 @@ static void record_delay(struct group *group, const struct collection_plan *plan
         owed->blocked_by = "replica_behind";
     } else if (plan->awaited.is_proven || plan->waits_for_other_slots) {
         /* The records are kept on purpose: a client may still fetch a certificate, or another slot awaits a job. This
-         * slot is not late. Remember the time, so that a later call does not count this wait as a delay (next case). */
+         * slot is not late. Remember the time, so that the wait does not count as a delay once it is over. */
         upkeep->kept_ms = group->node->now_ms;
     } else {
         /* Nothing blocks the removal, which the metrics show as "running". If the records were kept on purpose until
