@@ -369,8 +369,8 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     return write_line(dump, why);
 }
 
-/* Prints the first line: the cluster and the node that the store belongs to. The incarnation is the random number of
- * the data directory, and `boot` counts the node's starts. */
+/* Prints the first line: the cluster and the node that the store belongs to. The incarnation is a random id that the
+ * data directory got when it was created, and `boot` counts the node's starts. */
 static enum err dump_identity(struct dump *dump, struct why *why)
 {
     const struct store_identity *identity = store_identity(dump->store);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes certificates. A document has its fields in the order in which people read them, and is signed in its canonical
- * form (canonical.h).
+/* Writes certificates of erasure: JSON documents in which nodes sign that deleted messages are gone from their files. A
+ * document has its fields in the order in which people read them. The signatures cover its canonical form
+ * (canonical.h), which does not depend on that order.
  *
  * Terms: A certificate of erasure says that the messages of one delete, or of one job (a delete of some users' or
  * channels' messages in all slots), are purged: gone from all files. A member is a node. Its statement is what it

@@ -104,8 +104,7 @@ static void check_roles(const struct raft *raft)
         assert(raft->amnesia);
 }
 
-/* Asserts that a leader has a valid progress record for each other voter, and none for a non-member. A node
- * that does not lead has no records. */
+/* Asserts that a leader has a valid progress record for each other voter, and none for a non-member. */
 static void check_peers(const struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Transfer of leadership (thesis 3.10). The leader accepts no proposals, waits until the target has the whole log,
- * and sends TAKE_OVER, which makes the target start an election. The leader gives up after an election timeout. If
- * it must not lead any more (RAFT_LEAD_NO, quarantine, removal), it then steps down. Otherwise it continues to lead.
+/* Hands the leadership of a Raft group to another node, the target (section 3.10 of Ongaro's Raft thesis). The leader
+ * accepts no new entries, waits until the target has the whole log, and sends TAKE_OVER, which makes the target start
+ * an election. The leader gives up after an election timeout. If it must not lead any more (RAFT_LEAD_NO, quarantine,
+ * removal), it then steps down. Otherwise it continues to lead.
  *
  * Terms:
  * - The heir is the node that is to get the leadership; transfer_to names it while a transfer runs.

@@ -284,8 +284,8 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
      * purge's snapshot still sees them, so the compaction would keep them, and a later purge would rewrite the same
      * tables again. A new snapshot avoids that.
      *
-     * It does not help if a reader has a snapshot too. The rows would then count as garbage, but the reader's snapshot
-     * could keep the compaction from dropping them. */
+     * But keep the old snapshot if a reader has a snapshot too. A new snapshot would oblige this purge to remove the
+     * newly deleted rows, which no compaction can do while the reader still sees them. */
     if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_no_other_snapshot(rocks))
         renew_snapshot(rocks, purge);
 
@@ -492,9 +492,9 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
     enum cleaning cleaning;
     enum err err = rewrite_tables(rocks, purge, &cleaning, why);
 
-    /* Free the snapshot, so that it holds back no compaction; the next call takes a new one if needed. But after
-     * CLEAN_NOT_YET, the next call tries the same range again, and needs the same snapshot. A new one would add the
-     * latest deletes to the garbage, and so a busy range might never become clean. */
+    /* Free the snapshot, so that it holds back no compaction; the next call takes a new one if needed. But if garbage
+     * is left (CLEAN_NOT_YET), the next call tries the same range again, and needs the same snapshot. A new one would
+     * add the latest deletes to the garbage, and so a busy range might never become clean. */
     if (cleaning != CLEAN_NOT_YET)
         store_purge_free_snapshot(purge);
     if (!purge->is_rewritten)

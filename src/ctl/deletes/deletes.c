@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `delete`. A dry run first turns the command line into ranges of seqs. Unless --yes is given, the
- * command shows them and asks for confirmation. It then deletes exactly these ranges. So messages that arrive
- * meanwhile are never deleted, and the request can be repeated if its outcome is unknown.
+/* The command `lethectl delete`, which deletes messages of one channel. A dry run first turns the command line into
+ * ranges of seqs. Unless --yes is given, the command shows them and asks for confirmation. It then deletes exactly
+ * these ranges. So messages that arrive meanwhile are never deleted, and the request can be repeated if its outcome is
+ * unknown.
  *
  * Terms: a seq is the number of a message in its channel. In a dry run, the server deletes nothing, and replies what
  * it would delete. An undo is a restore from a backup that takes back a delete. A forgotten channel is one that was
@@ -159,8 +160,8 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
     return code;
 }
 
-/* Appends a line such as "deleted 5 messages of 2/room-1, seq 3 to 7, delete 3-7" for the reply to a delete. For the
- * reply to a dry run, verb is "would delete" instead of "deleted". */
+/* Appends a line such as "deleted 5 messages of 2/room-1, seq 11 to 15, delete 3-7" for the reply to a delete. "3-7" is
+ * the id of the delete. For the reply to a dry run, verb is "would delete" instead of "deleted". */
 static void append_result_line(const struct ctl *ctl, const char *verb, const struct jvalue *reply, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE];

@@ -352,8 +352,8 @@ static void track_stray_line(const struct import *import, const struct import_it
             target->stray_line = newest_stray_line;
     }
 
-    /* With --channel, the stray line certainly belongs to this channel. No line may be sent after a failed line of its
-     * own channel, so the wait never ends. */
+    /* With --channel, the stray line certainly belongs to this channel. Once a later line is stored, the server would
+     * skip the corrected stray line as imported before. So the wait never ends. */
     if (import->fixed_channel != NULL)
         return;
 
@@ -595,7 +595,7 @@ void import_read_all(struct import *import)
     if (len < 0 && !feof(import->in))
         import_stop(import, ctl_fail(CTL_LOCAL_ERROR, "cannot read: %s", strerror(errno)));
 
-    /* No later timestamp can come, so the lines that still wait are sent or reported. */
+    /* No later timestamp can come. Lines that still wait because of a stray line fail; other waiting lines are sent. */
     for (struct import_target *target = import->first_target; target != NULL; target = target->next)
         flush_waiting(import, target);
     report_unsent(import); /* failed lines are reported in ranges, and the last range is still open */

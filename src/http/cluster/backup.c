@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/admin/backup streams a full or differential backup (backup/backup.h) from this node's store.
  *
- * Each slot begins with a linearizable read, so its rows reflect every delete that was acknowledged before. Only one
- * slot is open at a time, because an open slot holds a RocksDB snapshot, which keeps deleted rows from being purged.
- * stream_more runs on a worker thread, so reading the rows does not block the HTTP loop.
+ * Before it sends a slot, the node waits until its store has all acknowledged writes of that slot. Otherwise the backup
+ * could contain messages whose delete was already acknowledged. Only one slot is open at a time, because an open slot
+ * holds a RocksDB snapshot, which keeps deleted rows from being purged. stream_more runs on a worker thread, so reading
+ * the rows does not block the HTTP loop.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log and leader. A linearizable read is a call to the
  * node that ends when this node's store has all acknowledged writes of the slot. To open a slot is to begin reading
@@ -135,8 +136,9 @@ static enum stream_next stream_more(struct request *req)
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
-/* Runs after the read of the first slot, and makes the reply a stream. It opens that slot before the reply begins,
- * so that an error can still be reported with an HTTP status. */
+/* Makes the reply a stream. Runs when the wait for the first slot's acknowledged writes (the linearizable read) has
+ * ended; no rows have been read yet. Opens that slot before the reply begins, so that an error can still be reported
+ * with an HTTP status. */
 static void begin_stream(struct request *req)
 {
     struct stream *stream = req->state;

@@ -315,7 +315,8 @@ static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel
     return OK;
 }
 
-/* Adds the channel's deleted ranges that have changed since the base, window by window, until the chunk is full. */
+/* Adds the channel's deleted ranges that have changed since the base, until the chunk is full. The ranges are looked up
+ * by the start seqs of the deletes. Only a limited number of these seqs, the window, is in memory at a time. */
 static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &writer->source->changes;
@@ -330,7 +331,7 @@ static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_r
         if (err != OK || writer->is_full || !changes->has_more_starts)
             return err;
 
-        /* The window did not have all starts. Load those after the last range that was sent. */
+        /* Not all start seqs have fit into the window. Load those after the last range that was sent. */
         err = load_window(writer->source, rows, writer->at.number, why);
         if (err != OK)
             return err;

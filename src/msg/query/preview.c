@@ -234,9 +234,12 @@ static struct delete_demand demand_of_keep_or_before(const struct view *view, co
     return demand;
 }
 
-/* Sets *ret to the demand of a request "keep the newest N" or "delete before a time". On entry, the preview has the
- * range of visible messages that the request selects now, if any. That range is replaced if the request brings ranges
- * of its own, or is an erase. */
+/* Completes the preview of a request "keep the newest N" or "delete before a time". On entry, preview->ranges has the
+ * range of visible messages that the request selects now, if any. The two cases below replace that range.
+ *
+ * Also sets *ret to the demand: all that the request asks to remove, even if it is already gone. For example, a channel
+ * has the seqs 1-10, and 1-4 are deleted. "Keep the newest 2" deletes only 5-8. Its demand covers 1-4 too, so that they
+ * stay deleted if the earlier delete is undone. */
 static enum err find_demand_and_final_ranges(struct preview *preview, const struct msg_delete_request *request,
                                              struct delete_demand *ret, struct why *why)
 {

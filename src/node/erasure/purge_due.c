@@ -118,9 +118,9 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
     if (err != OK)
         return err;
 
-    /* A pass is needed if it would bring the purged index closer to the marker's index. A pass gets only as far as the
-     * applied index. For example, with the marker at 12 and the slot both applied and purged up to 10, a pass is
-     * useless until more is applied. */
+    /* The marker can name a log index that is not applied yet, but a pass purges only up to the applied index. So ask
+     * for a pass only if it would bring the purged index closer to the marker's index. For example, with the marker at
+     * 12 and the slot both applied and purged up to 10, a pass is useless until more is applied. */
     if (MIN(marker.log_index, group->applied) > slot->purged.deletes_through) {
         purge_due_add(group->node, &slot->due, marker.time_ms);
         /* Each marker overwrites the previous one. If this is the first read since the node started, an older

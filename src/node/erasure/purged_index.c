@@ -187,13 +187,14 @@ void purge_on_install(struct group *group, raft_index index, bool is_full)
     struct purge_slot *slot = purge_slot_of(group);
     put_install_markers(group, index, is_full);
 
-    /* A replica that has lost its log can receive older rows than it had, with messages that were already purged here.
-     * Everything must then be purged anew. */
+    /* If a replica has lost its log, an install can take it back to an earlier log index. That can bring back messages
+     * that were already purged here, so the whole slot must be purged anew. */
     if (highest_purged_index(group) > index)
         purge_on_replica_dropped(group);
 
-    /* A pass cannot purge a slot whose rows are being replaced, and its other slots should not wait for the install. So
-     * take the slot out of the running passes, unless they are done and only saving their result. */
+    /* A pass covers many slots. It cannot purge this slot while the rows are being replaced, and waiting for the
+     * install would delay the other slots. So take the slot out of the running passes, unless they are done and only
+     * saving their result. */
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++)
         if (!purge_is_saving(group->node, kind))
             slot->parts[kind] = NULL;

@@ -1,18 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What happens when a restore has made two clusters from one, and these *relatives* meet. Either may have the better
- * data. The operator may have restored a backup on one node by mistake, while the others serve. Or the old nodes were
- * without power during the restore, and would now serve messages that the new cluster has erased.
+/* Decides which cluster may go on serving when a restore has made two clusters from one.
+ *
+ * A restore from a backup creates a new cluster of one node, but nodes of the old cluster may still run, or start again
+ * later. The two clusters are *relatives*, and either may have the better data. The operator may have restored a backup
+ * on one node by mistake, while the others serve. Or the old nodes were without power during the restore, and would now
+ * serve messages that the new cluster has erased.
  *
  * So the newer cluster does not always win. The *stage* of the restored cluster decides (wire/identity.h):
  *
- *   - An *unused* node has nothing that the sources of the restore lack. It stops no one. It exits as soon as it meets
- *     a relative, and it asks all listed nodes before it serves (grow.c). It starts again when the operator has stopped
- *     the relative.
- *   - Once a client has asked it to write, even in vain, the node is *alone*. It stops the nodes of earlier relatives
- *     that return, or that have no majority. It does not stop a *living* node, which has been serving with a majority.
- *     It stops itself when it finds one.
+ *   - A restored node is *unused* at first: it has only the restored data, and so nothing to lose. It stops no one, and
+ *     exits as soon as it meets a relative. Before it serves, it looks for relatives among the nodes in the option
+ *     cluster.members (grow.c). It starts again when the operator has stopped the relative.
+ *   - Once a client has asked it to write, even in vain, the node is *alone*. It stops the nodes of an older relative,
+ *     unless they are *living*: they have been serving with a majority for a while (LIVING_MS). A node that has just
+ *     started is not living. If the restored node finds a living node of an older relative, it stops itself.
  *   - Once another node has joined, the cluster is *established*: an operator has given up that node's data for it. It
- *     also stops living nodes of earlier relatives, but only while it is living itself.
+ *     also stops living nodes of older relatives, but only while it is living itself.
  *
  * A node that exits stores that it was *turned away*. Its next start may be the operator's choice, or only the first
  * one after a power cut, and it cannot tell which. So it serves, but a write gives it no rights: it stops no one, and
@@ -105,7 +108,8 @@ struct cluster_standing node_standing(const struct node *node)
 
 /* Whether this node serves with a majority, which makes it living. Three things must hold: this node does not refuse
  * all requests, a majority of the members is connected, and some slot has a leader. Connections alone prove nothing,
- * because stopped nodes stay connected. Nor does a leader, because a few nodes of a large cluster can elect one. */
+ * because stopped nodes stay connected. Nor does a leader: only the replicas of one slot (shard) elect it, and they may
+ * be a minority of a large cluster. */
 static bool serves_with_majority(const struct node *node)
 {
     uint32_t up = 0; /* the peers include this node */
@@ -383,7 +387,8 @@ static enum err read_unused_mark(struct node *node, struct store_value *value)
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
 
-    /* MARK_UNUSED sets only is_unused, MARK_TURNED_AWAY only was_turned_away, and MARK_UNUSED_TURNED_AWAY both. */
+    /* The mark is MARK_UNUSED, MARK_TURNED_AWAY or MARK_UNUSED_TURNED_AWAY. So each of the two states holds unless the
+     * mark names only the other state. */
     bool is_only_unused = bytes_is_equal(mark, bytes_of_string(MARK_UNUSED));
     bool is_only_turned_away = bytes_is_equal(mark, bytes_of_string(MARK_TURNED_AWAY));
     node->membership->restored.is_unused = !is_only_turned_away;

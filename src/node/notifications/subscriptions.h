@@ -15,8 +15,9 @@ void subscriptions_turn(struct node *node, bool has_ticked);
 MUST_USE enum err subscriptions_receive(struct node *node, node_id from, struct bytes body, struct why *why);
 /* Returns the log index up to which another node has reported the slot's changes, or 0. Thread: any */
 raft_index subscriptions_heard_index(struct node *node, slot_id slot);
-/* Calls on_changed for each channel that another node has reported as changed by the entries of `notification`.
- * Returns false if these changes are no longer known; any channel may then have changed. Thread: any */
+/* Calls on_changed for each channel that another node has reported as changed by the slot's log entries in
+ * (notification.after, notification.through]. Returns false if these changes are no longer known; any channel may then
+ * have changed. Thread: any */
 bool subscriptions_visit(struct node *node, struct node_notification notification, msg_on_changed *on_changed,
                          void *arg);
 
