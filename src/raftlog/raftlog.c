@@ -494,8 +494,9 @@ static bool pop_unneeded_segment(struct raftlog *log, struct segment *ret)
     if (is_unneeded) {
         *ret = log->segments[0];
 
-        /* If the file is reused, its old entries stay on the disk until they are overwritten. Record how old they can
-         * be, for raftlog_get_generations. A file that was reused before keeps its earlier value. */
+        /* raftlog_get_generations tells its caller when removed entries are really gone from the disk. A reused file
+         * keeps its old entries until they are overwritten, so remember the generation in which the file was first
+         * used. */
         if (ret->reused_from == 0)
             ret->reused_from = ret->generation;
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Write batches. The store_put_* and store_remove_* functions encode rows (layout.c, record.c) into a batch, and the
- * store_write* functions pass the batch to the engine and the Raft log.
+/* Collects changes to the store in a batch, and writes them together. The store_put_* and store_remove_* functions
+ * encode rows (layout.c, record.c) into a batch, and the store_write* functions pass the batch to the engine and the
+ * Raft log.
  *
  * Terms:
  * - A *slot* is a shard of the channels, with a Raft log of its own.

@@ -98,13 +98,13 @@ static void write_replicas(struct buf *out, const struct status_state *state)
     const struct msg_proof *proof = &state->proof;
     jwrite_key(out, "replicas");
     buf_put_u8(out, '[');
-    if (proof->is_purged) { /* the proof lists the replicas that the slot had at that time */
+    if (proof->is_purged) { /* the proof lists the replicas that the slot had when the purge was proven */
         for (uint32_t i = 0; i < proof->replicas.count; i++)
             write_replica(out, proof->replicas.ids[i], PURGED, /* blocked_by */ "");
     } else {
         for (uint32_t i = 0; i < state->replica_reports->items_count; i++) {
             const struct node_admin_item *item = &state->replica_reports->items[i];
-            write_replica(out, item->node, replica_state_of(item, state), item->skipped_reason);
+            write_replica(out, item->node, replica_state_of(item, state), /* blocked_by */ item->skipped_reason);
         }
     }
     buf_put_u8(out, ']');

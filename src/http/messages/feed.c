@@ -5,9 +5,11 @@
  *
  * Nothing is queued for a client. When it can take more data, a "round" reads some of the slots that have changed,
  * with one linearizable READ each. So a message whose delete was acknowledged before the round is not sent, even by
- * a node that is behind. Under load a READ takes as long as a send. So while the slots of a round have more events,
- * the round reads further batches without a new READ, for up to ROUND_MS. Another node reads the slots that this
- * node cannot read.
+ * a node that is behind. Under load a READ is as slow as storing a message. So while the slots of a round have more
+ * events, the round reads further batches without a new READ, for up to ROUND_MS.
+ *
+ * Normally a READ returns no events: it only waits, and the batches are then fetched from this node's store ("local").
+ * If this node cannot read a slot, another node answers the READ, and sends one batch with its answer ("remote").
  *
  * A slot that fails is reported as unavailable and tried again, while the others continue. Before the reply begins,
  * check_slots reads each slot once, only to validate the cursor.
@@ -353,10 +355,11 @@ static void end_round(struct feed *feed)
     feed->calls_count = feed->turns_taken = 0;
 }
 
-/* Writes the next part of the stream to req->out: at most one batch from each slot of the current round, whose READs
- * have ended. A round can take several such parts. It ends when no slot has more to send, ROUND_MS have passed since
- * its first part, or a batch from another node did not fit into this part. It also ends with the only error that is
- * returned: a slot has refused the client's cursor. */
+/* Writes the next part of the stream to req->out: at most one batch from each slot of the current round. The round's
+ * READs (feed->calls, one for each slot) must have ended. Returns an error only if a slot refuses the client's cursor.
+ *
+ * A round can take several parts. It ends after an error, when no slot has more to send, when ROUND_MS have passed
+ * since its first part, or when a batch from another node did not fit into this part. */
 static enum err continue_round(struct request *req, struct feed *feed, struct why *why)
 {
     enum err err = OK;
@@ -378,7 +381,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
          * query past the events that were already sent. */
         continue_query_at_cursor(feed, &feed->queries[at].feed);
         err = write_batch(req, feed, &feed->calls[at], why);
-        node_call_free_result(&feed->calls[at]); /* frees only another node's answer; a local READ stays usable */
+        node_call_free_result(&feed->calls[at]); /* frees the batch that another node has sent, if any */
     }
 
     /* The round continues in the next part if a slot still waits for its first turn, or can be read again. */

@@ -201,7 +201,7 @@ static enum err read_placeholder(struct request *req, struct bytes name, struct 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if (bytes_is_equal(name, bytes_of_string(rows[i].name)))
             return rows[i].read(req, value, why);
-    /* Every other placeholder stands for a name. */
+    /* The value of any other placeholder, such as {job_id} or {rule}, goes into req->name as text. */
     return read_name(req, name, value, why);
 }
 

@@ -200,13 +200,15 @@ static enum err find_or_create_target(struct msg_merge *merge, struct undone_cha
         if (err == OK && may_return && channel->successor == NULL)
             err = prepare_successor(merge, channel, /* old_channel */ message->listed, why);
 
-        /* In a channel, times must ascend with seqs. The message keeps its seq, which puts it before the successor's
-         * own messages, so it must not be later than the first of them. prepare_successor has read that time. */
+        /* A new channel continues the seqs of the forgotten one: if that ended at 100, the successor begins at 101. The
+         * message keeps its old seq, so it comes before the successor's own messages. Times must not decrease within a
+         * channel, so the message must not be newer than the first of them. */
         bool is_in_order = message->decoded.message.timestamp_ms <= channel->successor_first_ms;
         target = may_return && is_in_order ? channel->successor : NULL;
     }
 
-    /* A message can return only to a seq that is deleted. */
+    /* A message can return only to a seq that is deleted. In a successor, prepare_successor has marked the forgotten
+     * channel's seqs as deleted for this purpose. */
     bool is_deleted = target != NULL && ranges_has(&target->deleted, /* seq */ message->decoded.number);
     *ret = is_deleted ? target : NULL;
     return err;

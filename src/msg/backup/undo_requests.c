@@ -1,28 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the requests that keep a message deleted in an undo. Several requests may have asked to delete the same
- * message. It stays deleted unless the undo takes back all of them.
+/* An undo is a restore that takes back chosen deletes. Several requests may have asked to delete the same message, and
+ * the message returns only if the undo takes back all of them. This file finds the requests that are not taken back.
  *
- * A request for one channel has a record of all that it has asked for, as ranges or as a demand, even if the
- * messages were gone already (apply/delete.c). A job has records only of what it has found, so its selection
- * decides. But an ended job no longer names its users and channels. Such a job counts as selecting a message unless one
- * of two things shows that it does not:
+ * A request for one channel is found in the delete log. Its record has all that the request asked for, even messages
+ * that were gone already (apply/delete.c).
  *
- * Channels: the job has the numbers of the channels that its channel id or prefix selected (enum job_channels).
+ * A job deletes the messages of some users or channels, but records only the messages that still existed. So the undo
+ * must test whether the job's conditions select the message. An ended job no longer stores the names of its users and
+ * channels, so the answer can be "maybe", and the message then stays deleted. Two things can rule out such a job:
+ * - The job has listed the numbers of its channels, and the message's channel is not among them (selects_channel).
+ * - The sender's user row, which says that this user has written in the channel, is older than the job, and the job has
+ *   neither removed nor listed that row. A job does one or the other for each of its users (selects_sender).
  *
- * Users: at its end, the job has removed the rows of its users from the index of users, or has listed them. So a row
- * that is older than the job, is still there, and is not in that list belongs to someone else.
+ * The cleanup of unused user rows (DROP_SENDERS) removes no row that this test needs: it waits until the deletes of the
+ * user's messages have left the delete log.
  *
- * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it. The cleanup of
- * unused rows (DROP_SENDERS) removes none that an undo needs: it waits until the deletes of the user's messages have
- * left the delete log.
- *
- * Terms: An undo is a restore that takes back deletes. It reads sources (backups or data directories), of which the
- * newest, the decider, says what exists. A record is an item of the delete log. A claim is a range of seqs that one
- * record covers. A demand is what a delete by number or by time asks for: the messages up to a seq, perhaps only
- * those before a time. A job deletes the messages of some users or channels; when it ends, their names are withheld
- * (removed) from its row. To forget a channel is to remove it and its name from all rows. A survey (undo_survey)
- * searches the delete log for the undone records, and is repeated when a source has added rows. A legal hold protects
- * messages from deletion. */
+ * Terms: An undo reads sources (backups or data directories), of which the newest, the decider, says what exists. A
+ * record is an item of the delete log. A seq is the number of a message in its channel. A claim is a range of seqs that
+ * one record covers. A demand is what a delete by number or by time asks for: the messages up to a seq, perhaps only
+ * those before a time. The names that an ended job no longer stores are withheld. To forget a channel is to remove it
+ * and its name from all rows. A survey (undo_survey) searches the delete log for the undone records, and is repeated
+ * when a source has added rows. A legal hold protects messages from deletion. */
 #include <stdlib.h>
 
 #include "msg/backup/undoing.h"
@@ -201,10 +199,11 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
 
-        /* A record of a forgotten channel has the channel's number in place of its name. */
-        const struct listed_channel *named = catalog_find(merge->decider, record->channel);
+        /* The keys of `channels` are channel numbers. Normally a record has its channel's name, and the decider knows
+         * the number. A record of a forgotten channel has no name, but has the number itself. */
+        const struct listed_channel *in_decider = catalog_find(merge->decider, record->channel);
         struct undone_channel *channel =
-            map_find_u64(channels, named == NULL ? record->trace.number : named->row.number);
+            map_find_u64(channels, in_decider == NULL ? record->trace.number : in_decider->row.number);
         if (channel != NULL)
             add_later_record(&channel->later, record, ranges_has(&undo->undone_indexes, record->log_index));
     }
@@ -362,8 +361,9 @@ enum err undo_find_other_job(struct msg_merge *merge, const struct undone_channe
     if (err != OK)
         return err;
 
-    /* There can be thousands of jobs, and most senders have none. So find out once for each sender whether any job
-     * may select it. The answer holds until the next undo_survey, after which there may be more jobs. */
+    /* There can be thousands of jobs, and most senders are selected by none of them. To avoid testing every job for
+     * every message, remember whether any job may select this sender. The answer holds until the next undo_survey,
+     * after which there may be more jobs. */
     const struct job_rows *jobs = &undo->other_jobs;
     if (sender->checked_at_survey != undo->survey_count) {
         sender->checked_at_survey = undo->survey_count;

@@ -126,8 +126,8 @@ MUST_USE enum err undo_remove(struct msg_merge *merge, struct why *why);
 
 /* ---- undo_requests.c ------------------------------------------------------------------------------- */
 /* Reads the delete records that are newer than the current source. They decide which of the source's messages may
- * return. Each channel that has undone deletes gets its records in channel->later. The source must already have
- * supplied its whole list of channels. */
+ * return. Each channel that has undone deletes gets its records in channel->later. Call it only after all channels of
+ * the source have been read into merge->source->channels, because the records of other channels are skipped. */
 MUST_USE enum err undo_read_later_records(struct msg_merge *merge, struct why *why);
 void later_records_done(struct later_records *later);
 const struct claim *claims_find(const struct claims *claims, uint64_t seq); /* NULL: no record covers it */

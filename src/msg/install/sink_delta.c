@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The receiving side of a delta: merges its rows with those that the receiver has.
+ * Updates a replica that is too far behind to catch up from the Raft log. Another node sends it a delta: the rows that
+ * have changed since some log index. This file merges these rows with those that the receiver already has.
  *
  * A row replaces an existing one only if its log index is higher. A deleted message is never restored. The digest is
  * always the sum over the rows in the store, so a row that exists already does not change it. Therefore it does no harm
  * if the receiver has rows from an earlier, unfinished delta, or has itself applied entries after the base.
  *
- * Reads do not see the open batch. So it is written first if it changes what is read, for example between a channel's
- * deleted ranges and its messages. A source must send each key once; otherwise the digest differs at the end.
+ * Changes are collected in a batch, and reads do not see them until the batch is written. So the sink writes the batch
+ * before a read that depends on it, for example between a channel's deleted ranges and its messages. A source must send
+ * each key only once; otherwise the digest differs at the end.
  *
  * A received deleted range replaces all existing deleted ranges inside it, and the messages in the gaps between them.
  * These messages are not read: their digest is the difference of the running totals at both ends of the gap, plus
@@ -45,9 +47,9 @@
 enum { DELETED_RANGES_PER_BATCH = 10000, RECORDS_PER_BATCH = 1000 };
 
 /* ---- values of the slot ------------------------------------------------------------------------ */
-/* Removes the delete records that the source has removed when it raised its floor to `floor`, among those with a log
- * index in `range`. Some may stay, because the records of clients' deletes can be kept longer than others
- * (floor_removes). The last removals are left in the open batch. */
+/* The source has raised its floor to `floor`, and dropped old records from its delete log. Drops the same records on
+ * the receiver, looking only at the log indexes in `range`. Some records in `range` may stay, because the records of
+ * clients' deletes can be kept longer than others (floor_removes). The last removals are left in the open batch. */
 static enum err remove_old_records(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
 {
     enum err err = OK;

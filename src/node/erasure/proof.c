@@ -169,8 +169,9 @@ static bool should_record(const struct group *group, const struct node_call *cal
     return answers_cover_all_nodes(group, call->admin) && proves_something_new(group, call, proof);
 }
 
-/* Asserts that the proof claims no more than the leader has asked about (delete_index), and than each node has answered
- * (call->admin). proof_from ensures that for any answers, so no peer can make an assertion fail. */
+/* Asserts that the proof does not claim too much. Its log indexes must exceed neither the index that the leader has
+ * asked about (delete_index), nor those that any node has reported (call->admin). proof_from keeps to these limits
+ * whatever the nodes answer, so a faulty peer cannot make an assertion fail. */
 static void assert_is_proven(struct command_proof proof, const struct node_call *call)
 {
     assert(proof.purged <= proof.erased);

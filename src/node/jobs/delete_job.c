@@ -464,8 +464,9 @@ static void find_messages_done(struct group *group, struct task *task)
 }
 
 /* Prepares a step of a job that forgets channels. A *plan* is a list of FORGET commands for the next empty channels.
- * Finding them is expensive, so one plan serves several steps. Makes a plan unless the job has one, takes its next
- * commands for this step, and checks that they meet no damaged row. */
+ * Finding them is expensive, so one plan serves several steps. Makes a plan unless the job has one, and takes its next
+ * commands for this step. Checks that they need no damaged row, because applying such a command would halt the
+ * replica. */
 static enum err find_channels_run(const struct group *group, struct task *task)
 {
     enum err err = read_job(group, task, /* wants_totals */ false);
@@ -484,7 +485,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
     }
 
     /* Choose this step's commands: those after the previous step's, or the first ones of a new plan. If planning has
-     * failed, the loop does not run, and task_clear later frees the plan. */
+     * failed, no command is checked, and task_clear later frees the plan. */
     plan->step_start = plan->step_end;
     plan->step_end = MIN(plan->step_start + NODE_JOB_STEP_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->step_start; err == OK && i < plan->step_end; i++) {

@@ -248,15 +248,16 @@ static void assert_is_safe(const struct group *group, const struct raft_status *
         assert(complete_count > next->voters_count / 2u);
 }
 
-/* Proposes the slot's next configuration, if there is one. If Raft refuses it, the call in the next second tries again.
+/* Proposes the slot's next configuration, if there is one. If Raft refuses it, the caller tries again a second later.
  * *moves_count is the number of moving slots that the caller has seen so far. It is incremented if this slot is moving
- * too. */
+ * too, or begins to move. */
 static void propose_next_config(struct group *group, const struct raft_status *status, uint32_t *moves_count)
 {
     struct config_step step;
     bool has_step = plan_next_step(group, status, &step);
 
-    /* The limit only keeps new moves from beginning. A move that has begun always continues. */
+    /* has_learner_up includes the learners that this step would add. At the limit, only a step that adds a learner must
+     * wait; the other steps of a move go on. */
     if (step.has_learner_up) {
         if (step.adds_learner && *moves_count >= MOVES_MAX)
             return;

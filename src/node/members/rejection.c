@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides which nodes may take part in the cluster. This node *rejects* all requests if it was removed, or if its data
- * directory is not the one that the cluster knows. For the same reasons, it refuses the connections and the packets of
- * other nodes.
+ * directory is not the one that the cluster knows. It also refuses the connections and the packets of any other node
+ * that was removed or has the wrong directory.
  *
  * Terms:
  *   - rejection: the error with which this node refuses all requests; OK if there is none (node_rejection).
@@ -37,7 +37,8 @@ static enum err find_rejection(const struct node *node)
     if (membership->has_old_directory)
         return ERR_OLD_DIRECTORY;
 
-    /* A restore from a backup has made two clusters from one, and this node has given way to the other. */
+    /* A backup was restored, and the original and the restored cluster have met. They must not both serve, so this node
+     * has stopped serving until an operator chooses one of them (restored.c). */
     if (membership->restored.is_stopped)
         return ERR_REPLACED;
 
