@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts a parsed document into a struct certificate.
+/* Reads a certificate of erasure: a JSON document in which nodes state, with their signatures, that deleted messages
+ * are gone from their files. This file converts the parsed JSON into a struct certificate.
  *
  * The description of the delete or job is signed by all members, so no single node can forge it. It is read leniently:
  * a missing field becomes 0. The other fields are written by one node alone. Their form is checked strictly, so that a
@@ -332,8 +333,8 @@ static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue
     return true;
 }
 
-/* Reads an item of "members" into *part, whose statement already has what all members share. Returns false if the
- * item has the wrong form. */
+/* Reads one node's signed statement, an item of the array "members", into *part. The caller has already filled
+ * part->statement with the fields that are the same for all nodes. Returns false if the item has the wrong form. */
 static bool read_part(const struct jvalue *document, const struct jvalue *item, struct arena *arena,
                       struct certificate_part *part)
 {

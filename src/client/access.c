@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements access.h: combines the flags of a tool with the environment, and creates clients from the result. */
+/* Decides which servers and credentials a command line tool uses, from its flags and environment variables, and creates
+ * clients with these settings. */
 #include "client/access.h"
 
 #include "client/url.h"

@@ -252,9 +252,9 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
               "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(reply->err),
               LOG_QUOTED(why.text));
 
-    /* Choose what on_outlet_closed does next: with is_refused it backs off, and without it tries the next address.
-     * Another address helps only if this one was outdated and led to a node with another name. Whenever the back-off
-     * comes, use the longest, because a quick retry would only be refused again. */
+    /* If a node with another name has answered, the address may be outdated, so on_outlet_closed should try the peer's
+     * next address. If the peer itself has refused, or no address is left, is_refused makes on_outlet_closed back off
+     * instead. Use the longest delay, because a quick retry would only be refused again. */
     bool has_expected_name = strcmp(reply->hello.name, outlet->peer->name) == 0;
     outlet->is_refused = has_expected_name || !outlet_ensure_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;

@@ -355,8 +355,8 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
     group->applying = to;
 }
 
-/* Copies the leader and this node's role from the update to the group. After a change, has the node's status published
- * to other threads at the end of this turn. */
+/* Copies the leader and this node's role from the update to the group. If either has changed, sets is_publish_due, so
+ * that other threads get the node's new status at the end of this turn. */
 static void copy_leader_and_role(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Elections, pre-votes and CheckQuorum (Ongaro's thesis, 3.4, 9.6, 6.2).
+/* Elects the leader of a Raft group, and makes a leader step down when it no longer hears from a majority. See Ongaro's
+ * thesis on elections (3.4), pre-votes (9.6) and CheckQuorum (6.2).
  *
  * A node first sends PREVOTE requests, which change nothing, and starts an election only if a majority would vote
  * for it. VOTE requests are sent, and the node's own vote counts, only once the new term and that vote are durable

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the rows of delete jobs together with their index entries, and reads the indexes (jobs.h).
+/* Stores delete jobs, and maintains and reads their indexes (jobs.h). A slot keeps every job for weeks. The indexes
+ * answer questions such as "which jobs are running?" without reading all jobs.
  *
  * Terms:
  * - A *slot* is a shard of the channels, with a Raft log of its own.

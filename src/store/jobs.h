@@ -72,7 +72,8 @@ void store_remove_delete_job(struct store_batch *batch, uint32_t slot, const str
 uint32_t store_count_job_entries(const struct row_delete_job *row);
 
 typedef bool store_job_visitor(void *arg, const struct job_entry *entry); /* returns false to stop */
-/* Calls visit for each entry in range, in the order of the index, until it returns false.
+/* Lists the jobs that `range` selects from one index, for example jobs_blocking(user). Calls visit with the index entry
+ * of each job, in the order of the index, until visit returns false.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */
 MUST_USE enum err store_visit_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    struct job_range range, store_job_visitor *visit, void *arg);

@@ -385,8 +385,8 @@ static void delete_record_fields(struct codec *codec, void *arg)
     codec_u8(codec, &row->channel.type, UINT8_MAX);
     codec_block(codec, &row->channel.id, CHANNEL_ID_MAX_BYTES);
 
-    /* The id is empty if the channel's name has been erased. The record then has another field, `trace`, to tell which
-     * channel it is about. */
+    /* The id is the channel's name, and is empty if that name has been erased. The record then has `trace` instead,
+     * which identifies the channel by a number. */
     if (row->channel.id.len == 0)
         codec_trace(codec, &row->trace);
 

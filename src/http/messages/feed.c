@@ -288,8 +288,10 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
     }
 
     /* Start the lane afresh, which also clears its failures. A slot that has caught up pauses briefly, so that new
-     * events are collected into one batch. sent_id is the last message sent of a log entry that was sent only in part.
-     * call->answer is set only if another node did the read. */
+     * events are collected into one batch.
+     *
+     * One log entry can hold many messages, and a batch may end in the middle of them. sent_id is then the id of the
+     * message after which the next batch continues. call->answer is set only if another node did the read. */
     *lane = (struct lane){.sent_id = batch->next.sent_id,
                           .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
                           .periodic_read_ms = now_ms + PERIODIC_READ_MS,
@@ -572,7 +574,7 @@ static enum err init_lane_from_check(struct request *req, struct feed *feed, con
         feed->cursor.slots[call->slot].index = now_index;
     }
 
-    /* check_slots may make two passes over the slots. Forget a failure from the first pass. */
+    /* If no slot answers, check_slots tries them all again with a longer timeout. So forget any earlier failure. */
     feed->lanes[call->slot].failures = 0;
     feed->any_slot_answered |= err == OK;
     feed->lanes[call->slot].is_behind = true; /* so that a round reads the slot */

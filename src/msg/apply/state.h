@@ -381,10 +381,12 @@ MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct 
 /* A dry run of delete_apply: makes the same reads, and throws their results away. Callers use it to find damaged rows
  * before a delete is logged, and to load the rows into memory before it is applied. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
-/* Adds a hole to the end of a channel, as for a gap in an import: the seqs from its next one to `end` become a deleted
- * range. With is_skipped, they count as never used, not as deleted. If the channel ends with a deleted range, pass that
- * in *tail. On return, *tail is the range that contains the hole. Reads nothing. The caller must write the channel
- * row. */
+/* Advances a channel's last seq to `end` without adding messages, for example when imported messages have a gap in
+ * their seqs. The new seqs, the hole, are stored as a deleted range. With is_skipped, they count as never used, not as
+ * deleted.
+ *
+ * This function reads no rows. So if the channel ends with a deleted range, the caller must pass that range in *tail.
+ * On return, *tail is the range that contains the hole. The caller must write the channel row. */
 void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint64_t end, bool is_skipped,
                      struct row_deleted *tail);
 /* Adds a record to the delete log. */

@@ -477,7 +477,8 @@ static enum err walk_channel_if_empty(struct row_check *check, struct channel ch
     return err == OK ? end_walk(check, &walk, why) : err;
 }
 
-/* Adds the channel rows to the digest, and checks the channels that have no messages. */
+/* Adds the channel rows to the digest. Also checks the channels that have no messages; check_messages has already
+ * checked all others. */
 static enum err check_channels(struct row_check *check, struct why *why)
 {
     enum err err = OK;

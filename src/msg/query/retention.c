@@ -190,9 +190,11 @@ static bool deleted_range_is_next(const struct breaks *breaks)
     return !breaks->has_edit || store_iter_number(breaks->deleted_ranges) < store_iter_number(breaks->edits);
 }
 
-/* Moves *breaks to the channel's next deleted range or edited message, whichever comes first. Sets the seqs of this
- * "break", its current size, and the running totals before it and at its end. ERR_NOT_FOUND: there are no more
- * breaks. */
+/* The running totals count each message as it was first stored. So a caller that adds up current sizes must treat each
+ * deleted range and each edited message separately. These places are called breaks.
+ *
+ * Advances to the channel's next break, and describes it in *breaks: its seqs, its current size, and the running totals
+ * before it and at its end. Returns ERR_NOT_FOUND if there are no more breaks. */
 static enum err next_break(struct view *view, struct breaks *breaks)
 {
     if (deleted_range_is_next(breaks)) {
@@ -571,9 +573,9 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
     else if (err == OK)
         err = tolerate_damage(result, check_ttls(checker, result, why));
 
-    /* The due time so far ignores what the deletes will leave, and they may also fail. So after any delete, check again
-     * in MSG_AGAIN_MS. But keep a due time that has already passed: it means that this check has left work undone,
-     * which the next one must continue at once. */
+    /* If this check has planned deletes, check again in MSG_AGAIN_MS: a delete may fail, and due_ms does not yet cover
+     * the messages that remain afterwards. But keep a due_ms that has already passed. It means that this check has left
+     * work undone, which the next check must continue at once. */
     if (result->commands_count > 0 && result->due.due_ms > checker->query->now_ms)
         result->due.due_ms = checker->query->now_ms + MSG_AGAIN_MS;
     return err;

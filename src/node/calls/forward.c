@@ -167,9 +167,9 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     }
 
     enum err err = response->err;
-    /* Most calls are for whichever node leads the slot, so they can be retried elsewhere. Two kinds are for one
-     * particular node: a request about that node's jobs (NODE_CALL_JOB), and a member's copy of a call to all members
-     * (is_part). */
+    /* Most calls are for whichever node leads the slot, so they can be retried elsewhere. Two kinds cannot. A
+     * NODE_CALL_JOB asks one particular node about itself, for example about its alarms. And a call that all members
+     * must carry out is split into one call for each member; these calls have is_part set. */
     bool is_for_leader = call->kind != NODE_CALL_JOB && !call->priv.is_part;
 
     /* A refused call was certainly not applied. If the refusal names another leader, send the call there. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the jobs for the disk thread, and detects a slow disk. disk_thread.c runs the jobs. A job has up to four
- * parts, which are run and reported in this order:
+/* The node's event loop must not wait for the disk, so it collects its writes in a *job*, which the disk thread then
+ * runs (disk_thread.c). This file builds the jobs, and detects a slow disk. A job has up to four parts, which are run
+ * and reported in this order:
  *
  *   INSTALL  Writes rows of installs, without a sync. The last rows of an install come before everything else.
  *   APPLY    Applies committed entries of many groups, without a sync. It is reported before WRITE begins, so that
@@ -386,10 +387,12 @@ void disk_park(struct group *group, struct disk_apply *from)
     drop_runs(group); /* removes the originals from the next job */
     assert(parked->entries[0].index == group->applied + 1);
 
-    /* Count how often the first entry was parked for missing rows. The cache may evict the rows again before each
-     * retry, so after NODE_PARKINGS_MAX times the disk thread reads them itself instead of parking the entry.
+    /* Usually the first entry is parked because it needs rows that are not in the cache. Other threads then read the
+     * rows, but the cache may evict them again before each retry. So count the attempts: after NODE_PARKINGS_MAX, the
+     * disk thread reads the rows itself.
      *
-     * An entry that is not loaded was parked for another reason: the job had no time left to read it from the log. */
+     * DISK_ENTRY_NOT_LOADED means that the job ran out of time before it had even read the entry from the Raft log.
+     * That does not count as an attempt. */
     bool lacked_rows = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
     parked->entries[0].parkings += lacked_rows;
     STAT_ADD(group->node, apply_pauses_total, 1);
@@ -602,8 +605,9 @@ static void begin_race(struct node *node)
     }
 }
 
-/* Counts a lost race. After NODE_RACES_LOST_MAX in close succession, raises the alarm slow_disk and makes this node the
- * last choice as leader. disk_watch then reports that to the Raft cores. */
+/* Called when this node has lost a race: it has waited long for the disk reads of an entry that a follower applied
+ * quickly. After NODE_RACES_LOST_MAX losses in close succession, raises the alarm slow_disk and sets is_outrun.
+ * disk_watch then tells the Raft cores that other nodes should lead if they can. */
 static void lose_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -617,8 +621,8 @@ static void lose_race(struct node *node)
     if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
 
-    /* Avoid leading from now on. watch_late_reads clears both flags and ends the alarm when NODE_READ_CALM_MS have
-     * passed since last_late_read_ms. */
+    /* Avoid leading until there has been no slow read for NODE_READ_CALM_MS. watch_late_reads then clears both flags
+     * and ends the alarm. */
     disk->is_outrun = disk->has_late_read_alarm = true;
     disk->last_late_read_ms = node->now_ms;
     log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");

@@ -184,8 +184,9 @@ void disk_continue_renewal(struct node *node);  /* requests the next step of tha
 bool disk_job_is_full(const struct node *node); /* true: the next job is full, so collect no more output of the cores */
 
 /* ---- parked entries: committed, but waiting for a prefetch (reads.h) ------------------------- */
-/* Parks the group's entries that the finished job `from` has left unapplied, and its later entries from the next
- * job. */
+/* Called when the finished job `from` has left some of the group's entries unapplied, because they need a disk read.
+ * Parks these entries: sets them aside for a later attempt. Entries must be applied in log order, so the group's
+ * entries that are already queued in the next job are parked too. */
 void disk_park(struct group *group, struct disk_apply *from);
 struct disk_apply *disk_parked(const struct group *group); /* returns the parked entries, in log order */
 bool disk_is_parked(const struct group *group);

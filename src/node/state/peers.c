@@ -65,7 +65,7 @@ void peers_heard(struct node *node, node_id id)
     mutex_lock(&node->view_lock);
     bool was_down = peer->up_ms == 0 || node->now_ms - peer->contact_ms >= NODE_PEER_SILENT_MS;
     if (was_down)
-        peer->up_ms = node->now_ms;
+        peer->up_ms = node->now_ms; /* the peer's uninterrupted uptime counts from here */
     peer->is_link_broken = false;
     peer->contact_ms = node->now_ms;
     mutex_unlock(&node->view_lock);

@@ -58,8 +58,9 @@ void peers_each_second(struct node *node);
 void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_hello *hello);
 void peers_refused(struct node *node, struct peer *peer, const char *text); /* records why a handshake failed */
 
-/* Returns the node to ask about a slot that this node does not lead: the leader as far as this node knows. A node
- * without a replica falls back to any member that is up. Returns 0 if no node is known. */
+/* Returns the node to ask about a slot that this node does not lead. Normally that is the slot's leader. If this node
+ * has no replica of the slot and knows no leader that is up, it chooses a node that is up and should have a replica.
+ * Returns 0 if no node is known. */
 node_id group_node_to_ask(const struct group *group);
 
 #endif
