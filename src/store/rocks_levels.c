@@ -1,23 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Chooses the sizes of RocksDB's levels and tables. They decide what a purge costs, but not whether it is complete.
+/* Tunes RocksDB either for cheap writes or for cheap *purges*, which remove the bytes of deleted rows from the files.
+ * The tuning decides what a purge costs, but not whether it is complete.
  *
- * A flushed table spans all keys. So each purge merges level 0 with the whole level below it, the *base level*, and
- * then rewrites the tables that have the purged keys in each further level. There are two sets of sizes:
+ * RocksDB keeps its data files (*tables*) in *levels*. New tables enter level 0, and compactions merge them into the
+ * levels below. A new table spans all keys. So each purge merges level 0 with the whole level below it, the *base
+ * level*, and then rewrites the tables that have the purged keys in each further level. There are two sets of sizes:
  *
  *   for writes   A large base level, and few levels. New rows are rewritten least often.
- *   for purges   A base level of a few megabytes. RocksDB adds levels above the existing ones to get there. Each new
- *                table may overlap only overlap_bytes of the next level. A bulk load would write twice as much with
- *                these sizes.
+ *   for purges   A base level of a few megabytes, and therefore more levels. The keys of a new table may overlap
+ *                only overlap_bytes of the next level. A purge rewrites little, but a bulk load would write twice
+ *                as much.
  *
- * A purge that takes steps compacts long ranges. RocksDB divides that work by overlap_bytes too, and the table
- * at each border is written twice. So such a purge gets a higher limit.
+ * The sizes for purges are in use while purges follow each other with few writes between them. rocks->levels has the
+ * sizes in use.
  *
- * The sizes for purges are in use while purges follow each other with few writes between them. All this concerns
- * the column family `default`; that of the delete records always has a small base level.
+ * A purge that *takes steps* compacts long ranges of keys, and pauses after each part. RocksDB splits a long range into
+ * compactions of about overlap_bytes, and writes the table between two compactions twice. So such a purge gets a larger
+ * overlap_bytes, which means fewer splits.
  *
- * Terms: A *purge* removes the bytes of deleted rows from the files. A *table* is one of RocksDB's data files.
- * RocksDB keeps its tables in *levels*: new ones enter level 0, and compactions merge them into the levels below. A
- * purge that *takes steps* pauses after each part of its work. rocks->levels has the sizes in use. */
+ * Only the column family `default` is tuned. The column family of the delete records always has a small base level. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -5,8 +5,10 @@
  *
  * A row is converted to a sequence of little-endian numbers, in which every string is replaced by its length and
  * hash. This sequence has a limited size, needs no allocation, and differs for different rows. Each kind of row is
- * hashed with its own SEED_* constant. The hash of a message includes its salt, which is random. So the sums of such
- * hashes that the rows keep (struct totals) reveal nothing about the text of deleted messages. */
+ * hashed with its own SEED_* constant.
+ *
+ * Sums of message hashes (struct totals) stay in the store after a message is deleted. Someone could use them to test
+ * guesses of the deleted text. To prevent that, the hash includes a random salt, which is deleted with the message. */
 #define OPENSSL_API_COMPAT 10101 /* SHA256_Init allocates nothing and takes no lock, unlike its successor */
 #include <openssl/sha.h>
 

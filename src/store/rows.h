@@ -273,8 +273,9 @@ struct row_peer {
  * number for the message. It is a part of the key of the message's dedup row. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no);
 
-/* Returns the hash of a message: slot, channel, seq and the fields of the row. `totals` and `edit.excess` are left out,
- * because they are computed from such hashes. */
+/* Returns the hash of a message: slot, channel, seq and the fields of the row. Two fields are left out, because they
+ * are computed from such hashes: `totals`, the channel's running sums of sizes and hashes, and `edit.excess`, by how
+ * much edits have changed this message's size and hash. */
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row);
 /* These functions each hash one kind of row, for the digest by which replicas are compared. */
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row);

@@ -216,7 +216,8 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
         return err;
     }
 
-    /* Only a peer that is not yet a known member of the cluster has this limit. For all others it is 0. */
+    /* A peer that is not yet in this node's list of members is admitted only to deliver a newer list. So skip its
+     * frames that are too large to be such a list. For all other peers, skip_above_bytes is 0. */
     if (reader->skip_above_bytes != 0 && body_len > reader->skip_above_bytes)
         reader->bytes_to_skip = FRAME_HEADER_BYTES + (size_t)body_len;
     bool is_skipped = reader->bytes_to_skip > 0;

@@ -150,7 +150,8 @@ static void add_item(const struct ctl_item *item, void *arg)
     client_table_addf(output->table, "(%s)", item->gap);
     buf_done(&seqs);
 
-    /* A skipped gap has no item in the page, and appears only in the table. */
+    /* The output is collected both as a table and as JSON. The JSON repeats the server's items. The server sends no
+     * item for skipped seqs, so these appear only in the table. */
     if (item->json != NULL) {
         struct buf *list = strcmp(item->gap, "deleted") == 0 ? &output->deleted : &output->damaged;
         jwrite_comma(list);

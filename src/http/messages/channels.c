@@ -276,9 +276,11 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
         ret->channels.after = state->previous_page_last.channel;
 }
 
-/* Adds the channels of one answer to the candidates, if they can be on the page, and counts those that
- * include_empty=false leaves out. Returns the rank of the answer's last channel, added or not. For an empty answer,
- * that rank has an empty id. */
+/* Adds the channels of one answer to the candidates, if they can be on the page. Counts the channels that
+ * include_empty=false leaves out, so that the caller can stop reading a slot that has too many.
+ *
+ * Returns the rank of the answer's last channel, added or not: the next query of the slot continues after that channel.
+ * For an empty answer, the rank has an empty id. */
 static struct rank add_candidates(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;

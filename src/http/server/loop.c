@@ -120,14 +120,15 @@ static void wait_for_work(struct loop *loop)
         return;
     loop->polled_ms = loop->now_ms;
 
-    /* Find the earliest time at which a wait ends or a connection may have to be closed; 0 means never. */
+    /* Find the earliest time at which a waiting request must wake up, or a surplus connection may be closed
+     * (next_trim_ms); 0 means never. */
     uint64_t next_ms = watch_next_ms(&loop->watch, suspend_next_ms(loop));
     if (loop->next_trim_ms != 0 && (next_ms == 0 || loop->next_trim_ms < next_ms))
         next_ms = loop->next_trim_ms;
 
     /* At shutdown, the loop can end only when other threads have returned all its requests. Such a thread first wakes
-     * the loop, and then decrements its count of outstanding requests. The loop could see the old count and sleep on
-     * with no one left to wake it, so it sleeps only briefly. */
+     * the loop, and only then counts the request as returned. The loop could check the count between these two steps,
+     * and go back to sleep with no one left to wake it. So it sleeps only briefly. */
     if (atomic_load(&loop->http->must_end))
         next_ms = loop->now_ms + END_POLL_MS;
     if (loop == &loop->http->loops[0]) /* the loop that accepts connections */

@@ -11,9 +11,9 @@
  * those before its start is what the delete removes. So deleting 10,000 messages reads two rows. Only edited
  * messages are visited one by one, because an edit does not update the totals (edit.c).
  *
- * A request that finds its messages gone changes nothing in the channel. It leaves a *note* in the delete log, so that
- * an undo of the earlier delete keeps these messages deleted. One note serves all repetitions of the request, or a
- * client that repeats it without end would fill the delete log.
+ * A request may find that an earlier delete has already removed its messages. If an operator later undoes the earlier
+ * delete, these messages must stay deleted. So the request leaves a *note*: a record in the delete log that changes
+ * nothing in the channel. A repetition of the request adds no second note, so that retries cannot fill the delete log.
  *
  * Other slots wait while a command is applied, so its work is limited to STEPS_MAX. If that is not enough, the command
  * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
@@ -546,11 +546,13 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
 
     put_deleted_ranges(msg, slot, head, removal);
 
-    /* put_deleted_ranges has counted each message with the size and hash that it had when it was sent. Correct both
-     * for the messages that were edited since. */
+    /* put_deleted_ranges has subtracted each message from the channel's size and the slot's digest as it was first
+     * sent. edits_apply_delete corrects both for the messages that were edited since, and returns the difference in
+     * bytes. */
     uint64_t last_deleted_seq = removal->ranges[removal->ranges_count - 1].end;
     removal->deleted_bytes += edits_apply_delete(msg, slot, head, &removal->edits, last_deleted_seq);
 
+    /* Earlier deletes may have emptied some of the ranges. `live` lists the ranges that still have messages. */
     for (uint32_t i = 0; i < removal->live_count; i++)
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
 

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How an install begins on the receiver, and how it continues after a restart.
+ * Begins to receive a copy of a slot from the leader (an install), and stores how far the copy has come, so that it can
+ * continue after a restart.
  *
- * While an install is unfinished, the slot has two more values: INSTALLING is the marker, with which the caller
- * describes the install, and SINK is the progress of the sink (sink_fields). The first batch writes both.
+ * An unfinished install has two rows of its own, which its first batch writes. STORE_SLOT_INSTALLING, the marker, shows
+ * that an install has begun and not ended; the caller chooses its content. STORE_SLOT_SINK is the progress
+ * (sink_fields).
  *
  * Terms:
  * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
@@ -117,7 +119,7 @@ static enum err load_progress(struct msg_sink *sink, struct why *why)
     if (err != OK)
         return sink_fault(sink, err, /* cannot read */ "unfinished state", why);
 
-    sink->saved_tally = sink->tally;
+    sink->saved_tally = sink->tally; /* if a chunk fails, the tally is reset to this copy */
     return OK;
 }
 
@@ -223,7 +225,7 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
     sink->next_chunk_number = sink->rows = sink->bytes = 0;
     memset(sink->counts, 0, sizeof(sink->counts));
     buf_clear(&sink->cursor);
-    sink->saved_tally = sink->tally;
+    sink->saved_tally = sink->tally; /* if a chunk fails, the tally is reset to this copy */
 
     store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, options->marker);
     sink_put_progress(sink, batch);

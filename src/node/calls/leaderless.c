@@ -42,7 +42,8 @@ static bool is_between_leaders(const struct group *group)
  * because NODE_LEADERLESS_MS have passed since it first had to wait. */
 static bool try_to_wait(struct group *group, struct node_call *call)
 {
-    /* A waiting call may be refused later, so its command must not be in the log */
+    /* If no leader appears, a waiting call is refused. A command that is already in the Raft log (proposed) could still
+     * take effect after that refusal, so it must never wait here. */
     assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
 

@@ -94,7 +94,8 @@ void checked_release_prefetch(struct node_call *call);
  * supposed leader has refused without proposing it. */
 bool leaderless_wait_if_leader_expected(struct group *group, struct node_call *call);
 bool leaderless_wait_to_retry(struct group *group, struct node_call *call);
-void leaderless_retry(struct group *group); /* restarts the group's waiting calls */
+/* Restarts the group's calls that wait for a leader, for example at each tick and when the leader changes. */
+void leaderless_retry(struct group *group);
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
 /* Stops expecting a response for a forwarded call: one that still arrives is ignored. The call stays in its list. */

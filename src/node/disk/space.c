@@ -668,8 +668,9 @@ static bool is_needed_for_commit(struct group *group, raft_index first_refused)
  * that the follower refuses, such as an append. Returns packet unchanged, or a shortened copy stored in *shortened, or
  * NULL if nothing can be accepted.
  *
- * The follower times how long a refused entry (group->refused_index) stays uncommitted. is_needed_for_commit starts
- * that timer, and setting refused_index to 0 stops it. */
+ * If the other voters cannot commit a refused entry alone, all later deletes are stuck behind it. To notice that, the
+ * follower times how long the entry (group->refused_index) stays uncommitted. is_needed_for_commit starts that timer,
+ * and setting refused_index to 0 stops it. */
 static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
                                                struct raft_packet *shortened)
 {

@@ -192,8 +192,9 @@ static uint32_t capacity_of(const struct node *node, const struct peer *peer)
     return notes->transfer_backoff_ms != 0 ? 1 : UINT32_MAX;
 }
 
-/* Adds the peers that could lead the slot at once to its candidates. Sets the capacity of peers with a nearly full
- * disk to 0, so that they get no other slot either. This node must lead the slot. */
+/* Adds the peers that could lead the slot at once to its candidates. If the disk of a peer is nearly full, sets its
+ * capacity to 0: balance_plan then gives that peer no slot, even where it is a candidate. This node must lead the
+ * slot. */
 static void add_candidates(const struct group *group, const struct node_leader_plan *plan, struct balance_slot *slot,
                            uint32_t *capacity)
 {

@@ -437,7 +437,7 @@ void restored_tick(struct node *node)
     struct membership *membership = node->membership;
 
     /* During the wait after startup, an unused node asks the nodes in 'cluster.members' whether the old cluster still
-     * runs. is_asking shows that to the main thread, so clear it when the wait is over. */
+     * runs. The main thread does not report the node as ready to the service manager until is_asking is cleared. */
     if (membership->growth.is_startup_wait_over)
         atomic_store(&node->is_asking, false);
 
