@@ -75,7 +75,7 @@ bool setup_adopt_stored_cluster(struct config *config)
     options.dir = config->data_dir;
     options.read_only = true;
     if (store_open(&options, &store, NULL) != OK)
-        return false; /* the caller reports its earlier error from node_start */
+        return false;
 
     /* Replace only the values that the operator has not set. cluster_id is the option 'cluster.name'. */
     const struct store_identity *identity = store_identity(store);

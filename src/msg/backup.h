@@ -134,12 +134,13 @@ bool msg_merge_has_catalog(const struct msg_merge *merge);
 MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_counts *counts, struct why *why);
 /* Whether an older source could add anything. */
 bool msg_merge_needs_source(const struct msg_merge *merge);
-/* Checks the messages of each channel against the deciding source. Writes the channels and the applied position, which
- * must be above all log indexes in the rows.
+/* Completes the restored slot after its last source. Checks each channel's messages against the first source, which
+ * decides what exists. Then writes the channels and the slot's own values. The slot's new Raft log continues after
+ * `applied`, which must be above all log indexes in the rows.
  * Errors: ERR_BAD_PARAMETER  options.seq_margin would raise a seq above the maximum
  *         ERR_CORRUPT        a source has supplied other messages than those that exist
  *         ERR_NOT_FOUND      no source knows a delete or a job of options.undo
- *         ERR_CONFLICT       as msg_merge_end_source */
+ *         ERR_CONFLICT       options.undo names a delete or a job that cannot be undone */
 MUST_USE enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret,
                                 struct why *why);
 

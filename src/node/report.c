@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds a node's *report*, which has what only this node knows: whether it is ready to serve, its alarms, its jobs
- * and its public key. jobs/job_codec.c encodes the report. Uses only the public functions of the node. A *slot* is a
- * shard with its own Raft group. */
+ * and its public key. Other nodes ask for the report, so that any node can describe the whole cluster to a client.
+ * jobs/job_codec.c encodes the report. A *slot* is a shard with its own Raft group. */
 #include "node/report.h"
 
 #include <stdio.h>
@@ -22,8 +22,10 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
         snprintf(ret[NODE_READY_STOPPING].text, sizeof(ret->text), "the server is stopping");
     }
 
-    /* Does the cluster accept this node? If not, `rejection` is the error. `notice` is a text, possibly empty, that
-     * says why the node is not ready. For a new data directory, it says more than the standard text of the error. */
+    /* Can this node work as a member of the cluster? `rejection` is the error with which it refuses requests, or OK.
+     * `notice` is an explanation for the operator, or empty. A notice alone also makes the node unready, for example
+     * while the nodes' clocks disagree. If both are set, show the error's standard text, except for ERR_NEW_DIRECTORY,
+     * where the notice has more detail. */
     if (cluster->rejection != OK) {
         bool prefers_notice = cluster->rejection == ERR_NEW_DIRECTORY && cluster->notice[0] != '\0';
         ret[NODE_READY_CLUSTER].err = cluster->rejection;

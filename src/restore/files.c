@@ -233,8 +233,9 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
     return OK;
 }
 
-/* Adds the backups in the folder `dir` to the sources. `names` are the folder's files, sorted. Other files get a
- * warning. There is none for hidden files, manifests, and the files in a node's data directory (is_data_dir). */
+/* Adds the backups in the folder `dir` to the sources. `names` are the folder's files, sorted. Warns about each file
+ * that is not named like a backup, unless the file is hidden or a manifest, or `dir` is a node's data directory
+ * (is_data_dir). */
 static enum err add_backups(struct restore_sources *sources, const char *dir, const struct file_names *names,
                             bool is_data_dir, struct why *why)
 {

@@ -617,8 +617,8 @@ static enum err rocks_iter_close(struct engine_iter *iter)
     load_row_or_error(it); /* only the error is needed */
     enum err err = it->err;
 
-    /* Moves check for a slow disk only every few rows. Check the remaining moves now, or the slow reads of a short
-     * iteration would go unnoticed. */
+    /* While the iterator advances, it checks for a slow disk only every few rows. If it has read rows since the last
+     * check, check once more. Otherwise the slow reads of a short iteration would go unnoticed. */
     if (it->bytes_since_check > 0)
         rocks_check_for_slow_reads();
 

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Begins, shows, certifies and cancels one delete job (delete_jobs.h, job_view.h). Polls if the client waits for the
- * purge or for consumers.
+/* The HTTP handlers that begin, show, certify and cancel one delete job (delete_jobs.h, job_view.h). A client may ask
+ * to wait until the job is purged, or confirmed by consumers. The handlers then poll the job's state.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that
  * a selector matches; each slot has its own part of it, and a struct job_sum adds the parts up. A part is purged
  * when the bytes of its messages have left all files of all nodes; the job then gets a signed certificate of
- * erasure. A part is open until all replicas have applied its end or, if the client waits for the purge, have purged
- * it. A consumer is a named reader of changes, which confirms the deletes that it has processed. A job is held if a
- * legal hold has kept some of its messages.
+ * erasure. A part is open until all replicas have applied the log entry that ends the part or, if the client waits for
+ * the purge, until the part is purged. A consumer is a named reader of changes, which confirms the deletes that it has
+ * processed. A job is held if a legal hold has kept some of its messages.
  *
  * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
  * and names the next handler. Setting req->timeout_start_ms restarts the request's timeout. To show a job, the handlers

@@ -3,10 +3,10 @@
  * their deadlines, and closes some to make room for new ones (places.h).
  *
  * Terms: An exchange is a request together with the server's state for it. A reader is a request that may stay open
- * for long: a long poll or a stream. A place is a connection's unit in the limits on connections (places.h). A
- * connection above the limit gets a place in the lobby, where it can send the headers of one request. An operator is
- * a caller with the role `admin` or `metrics`. An idle connection waits for its next request. A daemon is one
- * instance of the library. The acceptor accepts new sockets, and gives each a place. */
+ * for long: a long poll or a stream. The number of connections is limited: each one occupies a place. A connection
+ * above the limit gets a place in the lobby, where it can send the headers of one request. An operator is a caller with
+ * the role `admin` or `metrics`. An idle connection waits for its next request. A daemon is one instance of the
+ * library. The acceptor accepts new sockets, and gives each a place. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -221,11 +221,11 @@ void connection_watch_client(struct connection *connection)
 }
 
 /* Closes the connections of readers whose clients have disconnected. The library does not watch a socket while its
- * request waits, so the loop does, with the epoll descriptor hangups_fd. A reader that is not waiting at this moment is
- * only marked, and is closed when it next begins to wait. */
+ * request waits, so the event loop does, with the epoll descriptor hangups_fd. A reader that is not waiting at this
+ * moment is only marked, and is closed when it next begins to wait. */
 static void close_abandoned(struct loop *loop)
 {
-    /* epoll reports each socket only once (EPOLLONESHOT), so the loop ends. */
+    /* epoll reports each socket only once (EPOLLONESHOT), so epoll_wait eventually returns 0. */
     struct epoll_event events[128];
     for (;;) {
         int count = epoll_wait(loop->hangups_fd, events, ARRAY_LEN(events), 0);

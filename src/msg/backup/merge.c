@@ -302,7 +302,7 @@ static enum err copy_delete_record_if_needed(struct msg_merge *merge, const stru
     if (log_index > merge->complete_after || floor_removes(merge->state.floor, &decoded->record))
         return OK;
 
-    /* Copy the record only if no newer source has supplied it. */
+    /* Newer sources may have supplied some of the earlier records too. Do not copy a record twice. */
     struct row_delete_record stored;
     enum err err = store_get_delete_record(merge->options.store, /* snapshot */ NULL, decoded->slot, log_index,
                                            &merge->value, &stored);
@@ -496,7 +496,8 @@ static void put_slot_value_and_clear(struct msg_merge *merge, enum store_slot_ke
 enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret, struct why *why)
 {
     assert(merge->source == NULL);
-    assert(merge->decider == NULL || applied.index > merge->decider->scope.index); /* message ids are not used again */
+    /* A message's id contains its log index. If the new log reused an index, two messages could get the same id. */
+    assert(merge->decider == NULL || applied.index > merge->decider->scope.index);
     uint32_t slot = merge->options.slot;
 
     /* The old cluster may have used more seqs than the sources know. So raise the seq base, after which new channels
@@ -506,8 +507,8 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
 
     merge->state.seq_base += merge->options.seq_margin;
 
-    /* Report if the sources do not reach back to log index 0, as when a differential backup is restored without its
-     * full backup. Old delete records and jobs may then be missing. */
+    /* Delete records and jobs may be missing up to the log index complete_after, as when a differential backup is
+     * restored without its full backup. Report that; 0 means that none are missing. */
     merge->result.lacks_old_records |= merge->complete_after > 0;
 
     enum err err = merge->undo == NULL ? OK : undo_end(merge, why);

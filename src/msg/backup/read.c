@@ -357,10 +357,10 @@ static enum err close_message_iter(struct msg_backup *backup)
     return err;
 }
 
-/* Steps through the messages of the channel in `rows`, and copies the last one to backup->last_key and last_value.
- * last_key is empty if the walk meets no message. Returns false after an error, or if it gives up after
- * STEPS_PER_SEARCH messages. The caller then searches for the last message instead, and reports any error of that
- * search.
+/* Finds the last message of the channel in `rows` by stepping through its messages, which for a short channel is faster
+ * than a seek. Copies the message to backup->last_key and last_value; last_key is empty if the walk meets no message.
+ * Returns false after an error, or if it gives up after STEPS_PER_SEARCH messages. The caller then falls back to
+ * rows_find_newest.
  *
  * The calls come in the order of the channels' keys, which is also the order of the messages. So when
  * backup->message_iter reaches a message of a later channel, it stays open there, and the next call needs no seek. */

@@ -67,8 +67,8 @@ void proof_request_reread(struct group *group);                    /* the slot m
 void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF command was applied, with this result */
 /* Ends a NODE_CALL_REPLICAS call, with which the leader has asked all nodes how far they have applied and purged the
  * slot. The answers are in call->admin. If they prove something new, this proposes a PROOF command, and the call ends
- * only when that is applied. Nothing is proposed if the Raft term has changed since the call began, in
- * call->priv.term. */
+ * only when that is applied. Nothing is proposed if the Raft term has changed since the call began: another leader may
+ * have changed the slot's members meanwhile. */
 void proof_finish_call(struct group *group, struct node_call *call);
 /* For a slot that this node leads: reports to *ret, as overdue work, a delete job whose last change is not yet
  * proven to be applied by every replica. */

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Records in each slot how far all nodes have applied its deletes, and how far they have purged them: the erasures,
- * and all deletes (enum purge_scope).
+/* Lets the cluster tell a client that a delete has taken effect on all nodes, and that the deleted bytes have left all
+ * disks. For this, each slot stores a proof: how far all nodes have applied and purged its deletes.
  *
- * The leader learns that from a NODE_CALL_REPLICAS call, which asks every node that has, or may have had, a replica.
- * It then commits a PROOF command. From then on, any replica can answer without asking another node, and the proof
- * stays valid even if a node goes down.
+ * The leader learns the nodes' progress from a NODE_CALL_REPLICAS call, which asks every node that has, or may have
+ * had, a replica. It then commits a PROOF command. From then on, any replica can answer without asking another node,
+ * and the proof stays valid even if a node goes down.
  *
  * The leader makes such a call once a second (the *periodic call*) while its slot has something to prove, and the call
  * can succeed. A client that asks for the state of a delete makes the same call, and so need not wait for that

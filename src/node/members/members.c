@@ -45,8 +45,9 @@ void members_start(struct node *node)
         members_config_changed(&node->groups[i]);
 
     /* If this node is a slot's only voter, it can serve without any other node. But its data directory may be an old
-     * copy from before the cluster grew. So it first waits for other nodes to connect and reveal that; grow_tick ends
-     * the wait. The wait is pointless if every slot needs other voters, or if this node does not listen for peers. */
+     * copy from before the cluster grew, and the node would then serve outdated data. So it refuses requests for a
+     * while, in which any members that the copy does not list can connect. grow_tick ends the wait. The wait is
+     * pointless if every slot needs other voters, or if this node does not listen for peers. */
     bool could_serve_old_data = false;
     for (uint32_t i = 0; i < node->groups_count; i++)
         could_serve_old_data |= group_is_only_voter(&node->groups[i]);
@@ -109,8 +110,9 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_membership *slot = &membership->slots[i];
 
-        /* If the operation is stuck, report it as a late job of each slot that is not settled. If it is not stuck, the
-         * call does nothing. Of all delays that are offered for one kind of work, *ret keeps the longest. */
+        /* A change of the members is stuck while no further slot becomes settled. stuck_operation says whether that is
+         * so, and since when. Report this delay for each slot that the change still waits for. *ret keeps only the
+         * longest delay of each kind (NODE_WORK_*). */
         if (slot->settled_revision != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->stuck_operation, node->now_ms);
 
