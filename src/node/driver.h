@@ -72,7 +72,8 @@ struct node_found {
     struct cluster_standing standing;
     const char *cluster_id, *text; /* text: why there was no answer; borrowed for the call */
 };
-/* Delivers the result of the probe that world.probe has sent with this number. */
+/* Tells the node the result of a probe: who, if anyone, has answered at the probed address. `number` is the number that
+ * the node passed to its callback world.probe when it asked for the probe. */
 void node_found(struct node *node, uint64_t number, const struct node_found *found);
 /* Checks a connecting node against the member table. Call it before you pass on anything from that node.
  * has_identity: the node's data directory belongs to this cluster. Such a node is accepted even if the table here

@@ -49,7 +49,8 @@ void node_update_clock(struct node *node);
 extern call_handler *const node_call_table[NODE_CALL_KINDS];
 
 /* ---- node_requests.c ------------------------------------------------------------------------- */
-/* Carries out NODE_CALL_JOB on this node, or forwards it to the node that it is for. */
+/* Answers a request to one particular node (NODE_CALL_JOB), or forwards it if call->job.node is another node. The
+ * request concerns no slot, but every call must name one, so callers use slot 0. `group` is that slot. */
 void node_request_call(struct group *group, struct node_call *call);
 
 /* ---- ready.c: updates of the Raft cores ------------------------------------------------------ */

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries out NODE_CALL_JOB: a request to one node rather than to a slot (a shard). It is about a job of that node,
- * its report (report.h), one of its alarms, or its part of a certificate of erasure: a signed statement that deleted
- * messages have left the disks, which the node *attests*. The request is forwarded to that node at most once, as a
- * CALL_ADMIN request, and does not depend on the leader of any slot.
+/* Handles the requests that only one particular node can answer. They ask that node to show or cancel a background job,
+ * to compact its store, to report its state (report.h), to clear an alarm, or to *attest* an erasure: to sign a
+ * statement that certain deleted messages have left its disk.
+ *
+ * All these requests have the kind NODE_CALL_JOB, even if they are not about a job. A request for another node is
+ * forwarded directly to that node, at most once, as a CALL_ADMIN request. No slot (shard) needs to have a leader.
  *
  * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a family of rows, or
  * the kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
@@ -47,8 +49,9 @@ static void answer_request(struct group *group, struct node_call *call)
 
     bool is_well_formed = reader_is_done(&reader) && text.len <= JOBS_REQUEST_TEXT_MAX;
 
-    /* To attest an erasure, the node needs some stored rows in memory. If they are not there, attest_ensure_rows has
-     * another thread read them, and returns false. This function is then called again after the read. */
+    /* To attest an erasure, the node reads the stored rows of the delete or delete job whose id is `text`. This thread
+     * must not wait for the disk. So if the rows are not in memory, attest_ensure_rows has another thread read them,
+     * and returns false. answer_request is called again after that read. */
     if (is_well_formed && kind == NODE_JOB_ASK_ATTEST && !attest_ensure_rows(group, call, text))
         return;
 

@@ -523,7 +523,8 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     log->files->ops->close(spare.file);
     enum err err = log->files->ops->remove(log->files, spare.number, why);
 
-    /* The old data in the file is gone, so raftlog_get_generations must no longer report its generation. */
+    /* A spare that was once a segment still has that segment's bytes. spare_reused_from records their generation, so
+     * that raftlog_get_generations can tell how old the oldest data on the disk is. Those bytes go with the file. */
     mutex_lock(&log->lock);
     log->spare_reused_from = 0;
     mutex_unlock(&log->lock);
@@ -888,6 +889,8 @@ static enum err move_oldest(struct raftlog *log, uint32_t first_slot, uint32_t e
                             struct why *why)
 {
     enum err err = OK;
+
+    /* Load the entries into `move` with a few large reads, so that move_slot need not read them one by one. */
     read_chunks(log, first_slot, end_slot, move);
 
     for (uint32_t i = first_slot; err == OK && i < end_slot; i++)

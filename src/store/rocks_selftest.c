@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests that a purge works with the RocksDB that this process has loaded.
+/* Tests at run time that deleted data can really be removed from the files of the RocksDB that this process has loaded.
+ * That removal is called a *purge*. It searches the files for deleted rows (rocks_garbage.c), and has RocksDB rewrite
+ * the files that contain any.
  *
  * A purge relies on things that RocksDB does not promise: on its performance counters, on the format of its tables, and
  * on when it begins a new MANIFEST. The library can be built without the counters, and can be replaced after Lethe was
- * built. The search (rocks_garbage.c) could then give wrong results, and the node could sign a false
- * certificate of erasure. So no purge runs before this test has passed:
+ * built. The search could then miss deleted rows, and the node would certify that data is erased while it is still on
+ * the disk. So no purge runs before this test has passed:
  *
  *   1. Create a scratch database with the options of the real one, and plant each kind of garbage in a slot of its own.
  *   2. Search each slot. The search must find each kind, and nothing in a slot that has only live rows.
  *   3. Purge the slots, and read all files of the database. The planted bytes must be in none of them.
  *
  * Terms:
- * - A *purge* removes the bytes of deleted rows from the files.
  * - A *table* is one of RocksDB's data files.
  * - The MANIFEST is the file that lists the tables.
  * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys. *Garbage*

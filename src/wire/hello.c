@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the HELLO and HELLO_REPLY frames of the handshake (hello.h). This file checks only their form;
- * net/greet.c decides whether to accept the peer.
+/* Encodes and decodes the handshake that begins a connection between two nodes: the frames HELLO and HELLO_REPLY
+ * (hello.h). This file checks only their form; net/greet.c decides whether to accept the peer.
  *
  * Terms:
  * - A frame is one message on a connection between two nodes: a header, and a body.
@@ -87,7 +87,9 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_string(codec, hello->name, sizeof(hello->name));
     codec_string(codec, hello->to_name, sizeof(hello->to_name));
 
-    /* A restore from a backup makes a second cluster. If the two meet, their `standing` helps to decide which stops. */
+    /* A cluster that was restored from a backup may meet the original cluster, and then one of the two must stop. These
+     * fields help to decide which. `stage` says how far the sender's cluster has come, from unused to established.
+     * is_living says that the sender has been serving with a majority of its cluster for some time. */
     codec_u8(codec, &hello->standing.stage, CLUSTER_STAGES - 1);
     codec_bool(codec, &hello->standing.is_living);
 

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PUT .../messages/{seq}: replaces the payload of a message.
  *
- * Whether the edit succeeds is decided when its command is applied. A linearizable (up-to-date) read still comes
- * first, to keep the payload of an edit that is sure to fail out of the Raft log. That payload may be the text of a
- * deleted message. In the log, it would delay the certificates of that text's erasure until the next purge, which
- * removes deleted data from the files.
+ * An edit is a command in the Raft log, and succeeds or fails when that command is applied. Even so, the handler first
+ * reads the message with a linearizable (up-to-date) read, and refuses an edit that is sure to fail. Suppose that a
+ * client retries an edit after the message was deleted. Without the read, the command would write the deleted text to
+ * the disk again, in the Raft log. The cluster could then not certify that the text is erased until after the next
+ * purge, which removes deleted data from the files.
  *
  * Terms: A seq is the number of a message in its channel. A message's version is 1 at first, and rises with each
  * edit. An edit deletes the old payload, so it is recorded like a delete: with an id, and an origin (who asked, and

@@ -281,8 +281,8 @@ static void complete_job_command(struct request *req, const char *salt, struct c
     (void)snprintf(req->job, sizeof(req->job), DELETE_JOBS_PREFIX "%.*s", DELETE_JOBS_DIGITS, (const char *)hash.data);
     job->job = bytes_of_string(req->job);
 
-    /* The job also records the channel prefix to which the caller's token is limited, if any. That is set after the
-     * hash, so that the id does not depend on it. */
+    /* The caller's token may be limited to channels with a certain prefix. The job keeps that prefix, which still shows
+     * which channels the job cannot have touched after the names are dropped. The prefix is not part of the id. */
     access_set_token_prefix(req, &job->selection);
 }
 

@@ -475,7 +475,9 @@ static bool are_live_ranges_covered(const struct removal *removal)
 static void remove_replaced_ranges(struct msg *msg, const struct slot *slot, const struct head *head,
                                    const struct removal *removal)
 {
-    /* Both lists ascend. Each round removes the old ranges that lie inside one merged range. */
+    /* store_remove_deleted may remove all rows between the first and the last one that it is given. Rows that lie
+     * between two merged ranges must stay, so make one call for each merged range, with the old ranges inside it.
+     * `merged` and replaced_starts both ascend. */
     uint32_t next_old = 0;
     for (uint32_t i = 0; i < removal->merged_count; i++) {
         assert_in_tests(i == 0 || removal->merged[i - 1].end < removal->merged[i].start);
@@ -487,7 +489,7 @@ static void remove_replaced_ranges(struct msg *msg, const struct slot *slot, con
             store_remove_deleted(msg->batch, slot->id, head->channel, &removal->replaced_starts[first_old],
                                  next_old - first_old);
     }
-    assert_in_tests(next_old == removal->replaced_count); /* each range that leaves the digest also leaves the store */
+    assert_in_tests(next_old == removal->replaced_count); /* every old range lies inside a merged one */
 }
 
 /* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
@@ -652,9 +654,9 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
 
-    /* Decide what to do. A range that ends after the last seq is refused, unless the command allows cutting it. The
-     * command is ignored if the channel never had any of its seqs, or if it is an automatic delete whose reason is
-     * gone. */
+    /* A range that ends after the channel's last seq is refused, unless the command allows cutting it. A command that
+     * names only seqs which the channel has not reached is ignored. An outdated automatic delete is ignored too: for
+     * example, the channel had too many messages when the leader planned the delete, but its limit was raised since. */
     enum outcome outcome = DELETE_IGNORED;
     if (is_beyond_last(head, command)) {
         outcome = DELETE_BEYOND_LAST;

@@ -432,7 +432,10 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
     if (deletes_something(&plan)) {
         struct command *command =
             add_delete(checker, result, &(struct range){view->first_seq, plan.through_seq}, /* count */ 1, plan.reason);
-        command->flags = COMMAND_PLANNED; /* it applies only if the channel still matches planned_for */
+
+        /* The channel or its limits may change before the delete is applied. planned_for records what the plan has
+         * assumed, and the flag makes the delete do nothing if that no longer holds. */
+        command->flags = COMMAND_PLANNED;
         command->delete_.planned_for = plan.planned_for;
 
         /* A large delete may be applied only in part, so check again at once. */

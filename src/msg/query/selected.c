@@ -290,7 +290,8 @@ struct user_cursor {
     uint64_t first_seq;
 };
 
-/* Moves to the user's next channel. After the last one, closes the iterator. */
+/* Moves the cursor to the next channel in which its user has written. After the last channel, closes the iterator and
+ * sets cursor->iter to NULL. A damaged row is an error, unless the query asks to skip such rows. */
 static enum err next_user_row(const struct selected_search *walk, struct user_cursor *cursor)
 {
     struct bytes unused_uid;

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes the member table. The leader of slot 0 validates a request, builds the next table from the current one,
- * and proposes it. A request waits until the previous table is applied. The command takes effect only if the current
- * table is still unchanged when it is applied.
+/* Changes the member table, which lists the nodes of the cluster and says which nodes store each slot. An operator
+ * requests such a change, for example to add or remove a node.
+ *
+ * The table is stored in slot 0. The leader of that slot validates the request, builds the next table from the current
+ * one, and proposes it as a Raft command. A request waits until the previous table is applied. The command has no
+ * effect if another command has changed the table first.
  *
  * The leader also makes changes without a request. It records the incarnation of a new node, after which no other
  * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. And it

@@ -3,8 +3,8 @@
  * learns at once of a wrong address, cluster or name, a data directory that is not empty, or a build that is too
  * old.
  *
- * grow.c and replace.c send probes too. Each probe has a number, by which node_found matches the answer to its
- * sender.
+ * Nodes are also probed before they are added automatically: when a single node grows into a cluster (grow.c), and when
+ * a node returns with an empty disk (replace.c). Each probe has a number, by which node_found finds out who sent it.
  *
  * A *call* (struct node_call) is here the operator's request to add the node; waiter_finish answers it. A *feature
  * level* is the version of the commands and formats that a build can read. */
@@ -87,7 +87,9 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
 
     /* The answer arrives between two turns of the event loop, so the time of the last turn is out of date. */
     node->now_ms = node_now_us(node) / 1000;
-    node->world.wake(node->world.arg); /* the loop's next turn sends the result */
+
+    /* Wake the event loop, so that its next turn carries out any work that the code below queues. */
+    node->world.wake(node->world.arg);
 
     /* grow.c and replace.c each handle the answer, and return true, if they have sent the probe. */
     if (grow_handle_probe(node, number, found) || replace_handle_probe(node, number, found))

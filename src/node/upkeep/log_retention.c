@@ -583,7 +583,7 @@ void group_log_run_compact_calls(struct group *group)
             continue;
         }
         if (call->priv.index <= group->base.index) {
-            end_compact_call(group, call, NULL);
+            end_compact_call(group, call, /* why it stopped early */ NULL);
             continue;
         }
 

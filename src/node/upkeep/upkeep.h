@@ -50,9 +50,9 @@ void group_log_compact(struct group *group, struct node_call *call);
 void group_log_appended(struct group *group, uint64_t bytes); /* adds a new entry's payload to the size of the log */
 /* Finishes a compaction: drops the entries through `to` from memory. Call it when their removal has been written. */
 void group_log_compacted(struct group *group, raft_index to);
-/* Continues the operators' NODE_CALL_COMPACT calls that wait in this slot: starts the next removal of entries for the
- * first one, and ends those that can get no further. Call it when a removal has been written, or an install has
- * begun. */
+/* Works on the operators' requests to shorten this slot's Raft log (NODE_CALL_COMPACT), one at a time. A request ends
+ * when its entries are removed, or when the remaining ones must stay. Call this function when a removal of entries has
+ * been written, or an install has begun. */
 void group_log_run_compact_calls(struct group *group);
 /* Adds the commit index to the next disk batch, if it has advanced. */
 void group_log_save_commit(struct group *group);
