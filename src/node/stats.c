@@ -388,7 +388,7 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
 
         /* Distinguish two cases: a replica is *silent* if it did not answer this call, and *unheard* if it has never
-         * replied to this leader at all. fan_out cannot tell them apart, and has set `unheard` for both. */
+         * replied to this leader at all. So far, item->unheard is set in both cases. */
         item->is_silent = item->unheard;
 
         /* If the replica is only silent, take its applied index from its last reply to the leader's Raft core. */
@@ -398,6 +398,7 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         }
     }
 
+    /* Also list the nodes that are not replicas now, but may return with an old copy of the data. */
     add_returning_nodes(group, admin);
     call->admin = admin;
 

@@ -351,8 +351,9 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     if (packet->applied > p->applied)
         p->applied = packet->applied;
 
-    /* In heartbeat replies and refusals of APPENDs, `commit` is not the commit index. It is the last entry that the
-     * peer is about to apply, or 0 if there is none. */
+    /* Note whether the peer is still applying its log: a delta install waits for that to end (install.c). The peer
+     * reports this in heartbeat replies and in refusals of APPENDs, where `commit` is the last entry that it is about
+     * to apply (0: none). */
     p->is_applying = packet->commit > packet->applied;
 
     /* handle_reply_flags updates p->amnesia and p->forgot. Compare them before and after, to see whether the peer has

@@ -30,8 +30,11 @@ static uint32_t align(size_t size)
 
 /* ---- writing -------------------------------------------------------------------------------- */
 /* Appends a record's header, and returns its offset. The fields that are 0 here are filled in later: the length by
- * end_record, the checksum and the tag by record_finish, and `cuts` by raftlog.c. That field counts how often entries
- * were removed from the end of the slot's log. entry_kind is the kind of the Raft entry, or 0 in any other record. */
+ * end_record, the checksum and the tag by record_finish, and `cuts` by raftlog.c. entry_kind is the kind of the Raft
+ * entry, or 0 in any other record.
+ *
+ * `cuts` counts how often entries were removed from the end of the slot's log. If damage destroys the record of such a
+ * removal, the count in the slot's next record reveals the loss. */
 static size_t put_head(struct buf *records, enum record_kind kind, uint8_t entry_kind, uint32_t slot)
 {
     size_t at = records->len;
@@ -273,7 +276,7 @@ void record_put_segment_header(struct buf *buf, uint32_t generation, uint64_t se
         buf_put_le32(buf, generation);
         buf_put_le64(buf, secret);
         buf_put_le32(buf, crc32c(bytes_of(buf->data + at, COPY_CRC_AT)));
-        buf_put_le32(buf, owner); /* outside the checksum: a reader compares the two copies instead */
+        buf_put_le32(buf, owner); /* has no checksum, so it is trusted only if both copies agree */
     }
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the ttl index (ttl.h). Its rows are in the family STORE_INDEXES. The key has the channel, the
- * time of expiry and the seq; the value has the ttl in seconds.
+/* Writes and reads the ttl index (ttl.h), which finds the expired messages of a channel without reading all its
+ * messages. Each message with a ttl has a row in STORE_INDEXES. The key has the channel, the time of expiry and the
+ * seq; the value has the ttl in seconds.
  *
  * Terms: A *ttl* is the time to live of a message, after which it expires. A *slot* is a shard of the channels, with
  * a Raft log of its own. A *seq* is the number of a message in its channel. */

@@ -129,7 +129,7 @@ static json_t *next_item_json(const struct job_view *job, uint32_t *next_index)
 void job_reply(struct request *req, const struct job_view *job)
 {
     json_t *json = summary_json(job);
-    json_object_set_new(json, "left_out_count", jtree_u64(job->items_left_out)); /* omitted for lack of space */
+    json_object_set_new(json, "left_out_count", jtree_u64(job->items_left_out)); /* items that did not fit */
     jtree_append_take(&req->out, json);
     req->out.len--; /* removes the closing brace, so that "items" can be added to the object */
 

@@ -498,9 +498,8 @@ static bool continue_search(struct request *req, struct page_state *state, const
     if (state->search_steps == HTTP_SEARCH_PIECES)
         return false;
 
-    /* The READ has only waited until this node's store was up to date, and need not be repeated. It is
-     * continue_after_read that runs the query in req->call. So replace that query by one that starts after this page,
-     * and schedule continue_after_read again. */
+    /* Replace the query in req->call by one that starts after this page, and schedule continue_after_read to run the
+     * new query. No second READ is needed: the first has already waited until this node's store was up to date. */
     state->next_seq = page->next_seq;
     req->queries_count = 0; /* drops the previous query */
     add_page_query(req, state);

@@ -122,8 +122,9 @@ enum err append_look_up_message(struct msg *msg, struct slot *slot, struct head 
     return dedup_find(msg, slot, head, message, ret_hit, why);
 }
 
-/* Makes the reads for one message of a part that has originals, as in an import. *ret_found gets the outcome of
- * comparing the original seq and time with the channel. *ret_hit gets the message's dedup row, if it has one. */
+/* Reads what store_all will need to know about one message, in a part with imported or withheld messages. *ret_found
+ * gets the outcome of comparing the original seq and time with the channel. *ret_hit gets the message's dedup row, if
+ * it has one. */
 static enum err look_up_original(struct msg *msg, struct slot *slot, const struct plan_part *part,
                                  const struct message_body *message, const struct command_original *original,
                                  struct dedup_hit *ret_hit, struct original_found *ret_found, struct why *why)
@@ -139,8 +140,8 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     if (err != OK)
         return err;
 
-    /* If the leader has left out (withheld) the payload, the comparison with the first message's payload is
-     * meaningless. A known client_msg_no then always counts as a retry. */
+    /* A message with a known client_msg_no is normally a retry only if it has the same payload as before. If the leader
+     * has left out (withheld) the payload, there is nothing to compare, so the message counts as a retry. */
     if (has_client_msg_no(message) && original->is_withheld)
         ret_hit->has_other_payload = false;
 
@@ -312,9 +313,9 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     assert(!original->is_withheld);
     assert(original->timestamp_ms <= entry->command->time_ms);
     assert_in_tests(!user_is_blocked(slot, message->from_uid));
-    /* An import must not bring a deleted message back. Without an original seq, the only proof that a message is new
-     * is an import position after the channel's. A forgotten channel has lost its position, so it allows no such
-     * proof. */
+    /* Running an import twice must not bring deleted messages back. So the caller has refused an imported message
+     * without a seq in two cases: the channel was forgotten, and no longer knows how far the import had come; or the
+     * channel has already reached the message's import position. */
     if (original->seq == 0 && original->import_position.count != 0) {
         assert(!has_forgotten_name(slot, part));
         assert(import_position_is_after(original->import_position, head->row.import_position));
@@ -328,8 +329,8 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     }
     assert(head->exists);
 
-    /* A channel can be set to empty itself when its last message gets too old. The import of an old message must not
-     * trigger that. */
+    /* A channel can be set to delete all its messages when the last one gets too old. An import begins with the oldest
+     * messages, and would trigger that delete. So postpone the delete, by advancing a time in the channel's row. */
     if (extend_idle_protection(slot, head, original, entry->command->time_ms))
         head_put_row(msg, slot, head, entry->index);
 
@@ -594,8 +595,8 @@ static bool passes_atomic_checks(const struct entry *entry, const struct append_
     return is_valid;
 }
 
-/* For an atomic append, which is never an import: sets ERR_USER_BLOCKED for messages of blocked users, and returns
- * false if there is one. Retries are not refused. */
+/* Checks the senders of an atomic append before anything is stored. Sets ERR_USER_BLOCKED for each message of a blocked
+ * user, unless it is a retry of a stored message. Returns true if no message was refused. */
 static bool passes_block_check(const struct slot *slot, const struct command_append *append,
                                const struct append_plan *plan)
 {

@@ -240,9 +240,8 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
     /* The reader must drop all seqs of the forgotten channel. They can go beyond position->seq, because a client also
      * holds the messages that it has sent itself.
      *
-     * The slot remembers the last seq of each forgotten channel, under a hash of its name and name_key. forget_seq_base
-     * returns that seq (0: none) plus slot_base. It takes a struct msg, but uses only the store and the snapshot in
-     * it. */
+     * So look up the forgotten channel's last seq (0: none), which forget_seq_base returns when slot_base is 0. That
+     * function needs only the store and the snapshot of its struct msg. */
     struct msg snapshot_reader = {.store = view->store, .snapshot = view->snapshot};
     uint64_t forgotten_last_seq = 0;
     err = forget_seq_base(&snapshot_reader, view->slot, view->channel, lookup->state.name_key, /* slot_base */ 0,
@@ -480,14 +479,16 @@ static enum err read_deletes_and_edits(struct changes_lookup *lookup, struct why
 {
     struct msg_position *position = &lookup->position;
 
-    /* Keep the reader from going back to an older text. Suppose that this answer ends at log index 50, but has a
-     * message as it was edited at 90. A replica that has applied only 60 could later send an older version. So raise
-     * seen_index, the log index that a replica must have applied to serve this reader. The channel row's log index is
-     * high enough, because each delete and edit writes that row. The answer reports no entry after through_index, so
-     * that is the upper limit. */
+    /* An edited message is sent in its current version, which can be ahead of the reader's position. Suppose that
+     * through_index is 100, and a scan sends a message as it was edited at 90. The answer then becomes full, with the
+     * position still at 50. If the reader next asked a replica that has applied only 60, it could get an older text.
+     *
+     * So raise seen_index, the log index that a replica must have applied to serve this reader. Use the log index of
+     * the channel row, which each delete and edit writes, but at most through_index. */
     if (may_have_deletes_or_edits(lookup))
         position->seen_index = MAX(position->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
+    /* First add the changes that cannot be found in the delete log any more. */
     enum err err = add_changes_without_records(lookup, why);
     if (lookup->change->more) {
         lookup->change->start = *position;

@@ -411,7 +411,7 @@ static bool any_member_is(const struct node_admin *answers, enum node_checked ch
     return false;
 }
 
-/* Whether two replicas have different digests, although the rows of each match its own. */
+/* Whether two intact replicas report different digests. A replica is intact if its rows match its stored digest. */
 static bool intact_replicas_differ(const struct node_admin *answers)
 {
     const struct node_admin_item *previous = NULL;

@@ -36,9 +36,9 @@ struct placement_progress {
     uint32_t slots, settled, moves_settled;
     struct placement_down down;
 };
-/* Encodes the moves that lead from one table to the other, for node_placement_decode. If from and to are the same
- * table, encodes its progress instead. Both need `progress`, for the number of slots and the nodes that are down. The
- * caller owns one reference to the result. */
+/* Encodes the moves that lead from the member table `from` to the table `to`, for node_placement_decode. If they are
+ * the same table, encodes the progress of the last operation instead. `progress` is required in both cases: it has the
+ * number of slots and the nodes that are down. The caller owns one reference to the result. */
 struct blob *placement_encode(const struct members *from, const struct members *to,
                               const struct placement_progress *progress);
 

@@ -348,8 +348,8 @@ void restored_called_by_relative(struct node *node, const char *name)
         remember_relative(node, name);
 }
 
-/* Keeps the alarm old_nodes raised while nodes of a relative were met within GONE_MS, and ends it otherwise. A stopped
- * node ends it too, because it has the alarm cluster_replaced. */
+/* Lists in the alarm old_nodes the nodes of a relative that this node has met within the last GONE_MS. Ends the alarm
+ * if the list is empty. A stopped node lists no one, because it already has the alarm cluster_replaced. */
 static void report_relatives(struct node *node)
 {
     const struct restored *restored = &node->membership->restored;

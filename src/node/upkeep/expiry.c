@@ -148,9 +148,9 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
     struct scheduled_channel *item = map_find(schedule->items, key);
     uint64_t due_ms = MAX(due->due_ms, earliest_ms);
 
-    /* The channel's next check searches for expired ttls from the time ttl_from_ms on. Keep the earlier of the two
-     * values, so that the check misses none. An item that is created below has 0, so its first check searches all
-     * ttls. */
+    /* The channel's ttls are indexed by time of expiry, and the next check reads that index from item->ttl_from_ms on.
+     * If `due` reports an earlier expiry, the check must begin there, or it would miss that message. A new item needs
+     * no such update, because it begins at 0. */
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
 
@@ -323,8 +323,8 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
     struct schedule *schedule = schedule_of(group);
     struct bytes resume_after_id = found->next.id;
 
-    /* The scan has skipped damaged rows, so request another scan for rescan_ms. The next scan always begins at
-     * unscheduled_due_ms - SCAN_EARLY_MS, which is why SCAN_EARLY_MS is added here. */
+    /* If the step has skipped damaged rows, scan again at rescan_ms. A scan begins SCAN_EARLY_MS before the first
+     * channel outside the schedule is due. So pretend that such a channel is due SCAN_EARLY_MS after rescan_ms. */
     if (found->has_damage) {
         report_damage(group);
         uint64_t rescan_ms = cluster_ms + DAMAGE_RETRY_MS;
@@ -520,7 +520,8 @@ static bool begin_step(struct group *group)
         schedule_restart(schedule, group->term, cluster_ms);
     begin_scan_if_due(schedule, cluster_ms);
 
-    /* After a restore from a backup, reads wait until the messages that have expired meanwhile are deleted. */
+    /* A restored backup can contain messages that have since expired, so reads wait after a restore. Once those
+     * messages are deleted, let the reads continue. */
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
     if (!is_scanning && is_backlog_deleted(group))
         end_restore_wait(group);
@@ -529,7 +530,7 @@ static bool begin_step(struct group *group)
         return false;
 
     /* The step checks the due channels, and during a scan also the next few channels after scan_after. The query gets a
-     * copy of that id, because the schedule may be discarded while the step runs. */
+     * copy of scan_after's id, because the schedule may be discarded while the step runs. */
     expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = cluster_ms, .scans = is_scanning};
     expiry->query.after =
         (struct channel){schedule->scan_after.type, arena_copy(&expiry->arena, schedule->scan_after.id)};
