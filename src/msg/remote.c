@@ -96,7 +96,8 @@ static void client_msg_no_field(struct codec *codec, struct bytes *name)
     codec_block(codec, name, MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
 }
 
-/* A search for the messages of a slot that match a filter, the *selection*, such as all messages of one sender. */
+/* Writes or reads a query that searches a slot for the messages that match a filter (`selection`), such as all messages
+ * of one sender. `next` and `next_seq` say where the search continues after the previous answer. */
 static void selection_query_fields(struct codec *codec, struct msg_selection_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);

@@ -40,8 +40,8 @@ struct driver {
 MUST_USE enum err boot_groups(struct node *node, const struct node_boot *startup, struct why *why);
 
 /* ---- turn.c ---------------------------------------------------------------------------------- */
-/* Updates node->now_ms. After a long pause of the process, skips most of the missed ticks. The Raft cores learn how
- * much time has passed, so that they do not take their replicas for up to date when a read arrives. */
+/* Updates node->now_ms. If the process was paused or the machine was suspended, tells the Raft cores for how long,
+ * because this node may have missed writes meanwhile. */
 void node_update_clock(struct node *node);
 
 /* ---- intake.c -------------------------------------------------------------------------------- */

@@ -64,15 +64,15 @@ static void report_suspension(struct node *node, uint64_t boot_ms)
 
 void node_update_clock(struct node *node)
 {
-    /* A suspension of the machine shows as the boot clock getting ahead of the monotonic clock, which stands still
-     * meanwhile. Read the boot clock first: in the other order, a delay between the two readings would look like a
-     * suspension. */
+    /* While the machine is suspended, the boot clock runs on, but the monotonic clock (now_ms) stands still.
+     * report_suspension compares the two clocks, and tells the cores of any time spent suspended. Read the boot clock
+     * first: in the other order, a delay between the two readings would look like a suspension. */
     uint64_t boot_ms = node->world.boot_ms(node->world.arg);
     node->now_ms = node_now_us(node) / 1000;
     report_suspension(node, boot_ms);
 
-    /* If the process was paused, many ticks are due. Running them all would make the election timers expire although
-     * the leaders may be well. So leave only NODE_TICKS_MAX of them due, and mark the others as done. */
+    /* If only the process was paused, as by SIGSTOP, now_ms has jumped and many ticks are due. Running them all would
+     * start elections although the leaders may be well. So skip all but NODE_TICKS_MAX of the ticks. */
     uint64_t due_ticks = (node->now_ms - node->driver->last_tick_ms) / node->options.tick_ms;
     if (due_ticks <= NODE_TICKS_MAX)
         return;

@@ -209,8 +209,8 @@ static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
  * `head` points to the record, and `place` is its address in the files. */
 static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
 {
-    /* The last field of the record's header says how many cuts the slot has had. Check that none of them was missed
-     * because of disk damage. The body follows that field. */
+    /* The header's last field says how many cuts the slot had before this record. If fewer were seen, disk damage has
+     * destroyed the record of a cut, and detect_missing_cut drops the entries which that cut may have removed. */
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     detect_missing_cut(log, slot, reader_le32(&reader));
 
@@ -222,9 +222,9 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
     struct reader body = reader;
     uint64_t index = reader_le64(&reader), term = reader_le64(&reader);
 
-    /* While the log is loaded, a record can be ahead of the slot's last index, because earlier segments were deleted.
-     * set_last_index counts the entries between as lost. Its last argument is the largest plausible gap; after a larger
-     * one, the slot's index starts anew. */
+    /* set_last_index shortens or extends the slot's log. For example, if the log ends at entry 5 and the next record
+     * has entry 9, the entries 6 to 8 are added as lost. Such a gap is normal during loading, because old segments were
+     * deleted. A gap larger than the last argument of set_last_index is treated as damage. */
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
     case RECORD_ENTRY: /* replaces the entry with this index, and all later ones */
         set_last_index(log, slot, index - 1, GAP_MAX);
@@ -255,7 +255,7 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         drop_all(log, slot, index, term);
         break;
     case RECORD_BOUNDS: /* begins a segment; sets the slot's base (index, term) and its last index */
-        /* This record overrides what was loaded before. apply_base only raises the base, so to lower it, start anew. */
+        /* This record overrides the base that was loaded before. apply_base cannot lower a base, but drop_all can. */
         if (index < slot->base)
             drop_all(log, slot, index, term);
         apply_base(log, slot, index, term);
@@ -604,7 +604,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     if (!fits_in_last_segment(log, bytes))
         err = begin_segment(log, bytes, why);
     if (err == OK)
-        err = write_zeros_ahead(log, bytes, why);
+        err = write_zeros_ahead(log, bytes, why); /* only makes later syncs faster */
     if (err != OK)
         return err;
 
@@ -613,11 +613,12 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     if (sync && bytes == 0 && place == log->durable)
         return OK; /* there is nothing to write, and nothing to sync */
 
+    /* Note in each record how many cuts its slot has had, so that a restart notices if a cut's record is destroyed. */
     fill_cut_counts(log, &batch->records);
 
-    /* Fill in the checksums, which depend on the segment's random number (secret). Each batch also repeats the checksum
-     * of the record before it (log->chain), which ties the writes together. `chain` is that value for the next
-     * batch. */
+    /* Fill in the checksums. The batch also stores log->chain, the checksum of the record before it. With that value, a
+     * restart can tell the true next batch from the remains of a write that was lost in a crash. record_finish returns
+     * the value for the next batch. */
     uint32_t chain = log->chain;
     if (bytes > 0)
         chain = record_finish(batch, place, last->secret, log->durable, log->chain);
@@ -976,8 +977,8 @@ static enum err renew_step(struct raftlog *log, struct why *why)
 }
 
 /* Starts a renewal, which replaces all current files so that no removed entry remains on the disk. Begins a new
- * segment, and lets renew_step move the remaining entries there. Gives up without an error if the disk is full. The
- * caller holds write_lock. */
+ * segment, and lets renew_step move the remaining entries there. If the disk is full, the old files stay until a later
+ * renewal, and the result is still OK. The caller holds write_lock. */
 static enum err renew_locked(struct raftlog *log, struct why *why)
 {
     struct move move = {0}; /* only to learn from reserve_segment whether the disk is full */
@@ -985,8 +986,8 @@ static enum err renew_locked(struct raftlog *log, struct why *why)
     log->renewed_bytes = 0;
     log->is_renewal_paused = false;
 
-    /* The spare file can hold removed entries too, so replace it with a new file. Allocate that before begin_segment,
-     * which would report a full disk as an error. */
+    /* The spare may be the file of an old segment, with removed entries in it, so replace it with a new file.
+     * begin_segment could allocate the new file too, but would report a full disk as an error. */
     enum err err = drop_spare(log, why);
     if (err == OK)
         err = reserve_segment(log, &move, /* bytes */ 0, why);

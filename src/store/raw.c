@@ -291,8 +291,9 @@ struct store_raw {
     struct store_key lower, upper;
 };
 
-/* Sets [raw->lower, raw->upper) to the keys that `range` selects. Most indexes are left out, because the receiver of an
- * install builds them itself. Sets raw->err if range->after is too long. */
+/* Sets [raw->lower, raw->upper) to the keys that `range` selects. Some families also contain index rows, which only
+ * serve to find other rows. The bounds exclude the indexes that the receiver of an install builds itself. Sets raw->err
+ * if range->after is too long. */
 static void set_bounds(struct store_raw *raw, const struct store_raw_range *range)
 {
     if (range->channel != NULL) {

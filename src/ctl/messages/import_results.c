@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts and reports the outcomes of an import's lines, and stops the import. Thread: any.
+/* An import reads messages from a file, one per line, and sends them to the server. This file counts what became of
+ * each line, reports failures and totals to the user, and stops an import that cannot continue. Thread: any.
  *
  * A hole is a line for a range of message numbers without messages. A setting is a line with retention limits, a
  * retention rule, a legal hold or a blocked user. After a line has failed, its channel is stopped: no later line of
@@ -160,13 +161,15 @@ static void print_advice(const struct import *import)
     if (has_channel_with_failed_line)
         fputs("to continue a channel, correct or remove the line at which it has stopped, and import again\n", stderr);
 
+    /* Now the failed lines whose channel is unknown. Later lines of the same channel may have been sent. */
     for (uint32_t i = 0; i < import->strays.count; i++) {
         uint64_t line = import->strays.lines[i];
         const char *advice = "can still be added: correct or remove it";
 
-        /* The server recognizes the lines of a repeated import by counting the messages of each channel that have the
-         * same timestamp. Suppose the stray line A and the next line B have the same channel and timestamp, and B was
-         * stored as the first such message. Once A is corrected, B is the second, and would be stored again. */
+        /* A repeated import must not store a message twice. If a line has no seq (message number), the server
+         * recognizes it by its position, such as "the first message of this channel with this timestamp". Correcting a
+         * failed line above it could turn "first" into "second", and the message would be stored again. So a failed
+         * line may stay in its place only if no line below it was sent without a seq. */
         if (line < import->last_sent_line_without_seq)
             advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
         fprintf(stderr, "line %" PRIu64 " %s, and import again\n", line, advice);

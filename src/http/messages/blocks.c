@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lists and removes blocks, which keep a user from sending. A delete job with `block` sets one (selected.c).
+/* The routes that list blocked users and unblock a user. A blocked user cannot send messages. A user becomes blocked
+ * when a request to delete that user's messages has the option `block` (selected.c).
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. Each slot stores a block for itself, so the list
+ * Terms: A slot is a shard of the channels, with its own Raft log. Each slot has its own blocked users, so the list
  * merges the users of all slots. A slot scan (slot_scan.h) goes through the slots in order: its callback `build_query`
  * sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at the end. The scope of a cursor is a
  * hash that ties it to one list. */
@@ -45,8 +46,7 @@ static int compare_names(const void *a, const void *b)
  * slots so far, sorted and without duplicates. */
 static void add_users(struct request *req, struct blocked_users *page, const struct msg_blocks *found)
 {
-    /* Append the names that the page lacks, and sort again. The array has room for page->limit more. Usually all slots
-     * have the same names. */
+    /* Append the names that the page lacks, and sort again. The array has room for page->limit more names. */
     uint32_t sorted_count = page->count;
     for (uint32_t i = 0; i < MIN(found->count, page->limit); i++)
         if (bsearch(&found->users[i], page->users, sorted_count, sizeof(*page->users), compare_names) == NULL)
@@ -93,7 +93,8 @@ static void reply_blocks(struct request *req)
     slot_scan_reply(req, &page->scan, &next);
 }
 
-/* Reads the parameters `limit` and `cursor`. */
+/* Reads the parameters `limit` and `cursor` of a request for a page of blocked users. The cursor has the name of the
+ * last user on the previous page. */
 static enum err read_page_parameters(struct request *req, struct blocked_users *page, struct why *why)
 {
     struct bytes text;
@@ -106,7 +107,7 @@ static enum err read_page_parameters(struct request *req, struct blocked_users *
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
     page->after = cursor.name;
-    page->limit = (uint32_t)MIN(limit, (uint64_t)MSG_BLOCKS_PAGE_MAX); /* a slot returns no more in one answer */
+    page->limit = (uint32_t)MIN(limit, (uint64_t)MSG_BLOCKS_PAGE_MAX); /* the most names a slot returns at once */
     return err;
 }
 

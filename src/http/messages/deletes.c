@@ -358,12 +358,13 @@ static void reply_after_commands(struct request *req)
         return;
     assert(result != NULL);
 
-    /* A command writes no delete record (`logged` is false) if the channel has refused it, or had nothing to delete.
-     * The body of the reply then has no log index. Change the header Lethe-Applied-Index to the command's index, so
-     * that the client still knows which state the reply describes. */
+    /* If the command was refused or found nothing to delete, `logged` is false, and the reply's body has no log index.
+     * The client should still learn which state the reply describes. So overwrite the header Lethe-Applied-Index, which
+     * was set above, with the command's index in the Raft log. */
     if (!result->deleted.logged)
         reply_set_applied_header(req, result->log_index);
 
+    /* Even if the call has succeeded, the delete may have been refused, for example because of a legal hold. */
     if (result->deleted.err != OK)
         reply_refusal(req, result->deleted.err, /* no text */ &(struct why){.err = OK}, &result->deleted);
     else

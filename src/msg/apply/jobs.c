@@ -128,7 +128,7 @@ enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows
 enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor, struct expired_jobs *ret,
                            struct why *why)
 {
-    /* This index is ordered by the log index of a job's last change, so the search ends at the new floor. */
+    /* Read the jobs in the order of their last change, from the old floor up to the new floor. */
     struct search search = {source, jobs_changed_after(old_floor), .max_sort_key = floor};
     struct job_rows expired;
     enum err err = search_index(&search, &expired, why);
@@ -420,8 +420,9 @@ static enum err record_remaining_user_rows(struct job_source source, struct row_
     return err;
 }
 
-/* Appends to `numbers` the number of each selected channel in which `user` has a user row. `listed` is the set of the
- * numbers that are there already. Stops when they are more than JOB_USER_CHANNELS_MAX. */
+/* Finds the channels of the selection in which `user` has written, and appends their numeric ids (row.number) to
+ * `numbers`. The set `listed` has the same ids, to avoid duplicates. Stops once there are more than
+ * JOB_USER_CHANNELS_MAX ids: such a list is too long for the job's row, so the caller discards it. */
 static enum err add_channels_of_user(struct job_source source, const struct selection *selection, struct bytes user,
                                      struct map *listed, struct buf *numbers)
 {
@@ -618,7 +619,7 @@ static enum err read_command_targets(struct job_source source, const struct comm
 enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
-    struct command_targets targets;
+    struct command_targets targets; /* the existing jobs that the command names, and the user that it unblocks */
     enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err == OK)
         err = read_command_targets(source_of(msg, slot->id), command, &targets, why);
@@ -643,8 +644,9 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
 
-    /* The command may have ended a job and removed its user rows, so clear their caches. The store still has these rows
-     * until the open batch is written. Setting users_uncached_batch_no makes user_look_up write it before reading. */
+    /* If the command has ended a job, it may have removed user rows. These rows are still in the caches, and stay in
+     * the store until the open batch is written. To keep user_look_up from finding them, clear the caches, and set
+     * users_uncached_batch_no, which makes user_look_up write the open batch before it reads the store. */
     users_clear_caches(msg);
     msg->users_uncached_batch_no = msg->batch_no;
     return OK;

@@ -292,7 +292,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
 enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct bytes command,
                    struct msg_result **ret_result, struct why *why)
 {
-    /* No dry run, which only reads the rows that an entry will need (needed.c, ahead.c), may be in progress. */
+    /* needed.c and ahead.c set these fields only while they read an entry's rows in advance, without applying it. */
     assert(msg->snapshot == NULL);
     assert(!msg->is_ahead);
 

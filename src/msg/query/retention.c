@@ -516,17 +516,17 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     return walk->err == OK;
 }
 
-/* Adds a delete for the messages of the view's channel whose ttl has expired, and lowers the time of its next check.
- * The ttl rows of these messages stay for now: if the delete failed, messages without them would never expire. A later
- * check drops the rows when it finds the messages deleted. */
+/* Finds the channel's messages whose ttl has expired, and adds a command that deletes them to `result`. Also moves the
+ * channel's next check (result->due.due_ms) earlier if a ttl requires that. */
 static enum err check_ttls(struct checker *checker, struct msg_expired_channel *result, struct why *why)
 {
     const struct view *view = &checker->view;
     struct ttl_walk walk = {.checker = checker, .due = &result->due, .why = why};
     uint64_t from_ms = result->due.ttl_from_ms;
 
-    /* ttl_from_ms is a bookmark: the channel has no ttl row that expires earlier, so the walk begins there. Reset it,
-     * so that check_ttl_row can lower it to the first row that it finds. If the walk fails, restore it. */
+    /* Walk over the channel's ttl rows, earliest expiry first. ttl_from_ms is the earliest expiry known from before, so
+     * the walk begins there. check_ttl_row computes the new value as a minimum, which must start at MSG_NEVER. If the
+     * walk fails, keep the old value. */
     result->due.ttl_from_ms = MSG_NEVER;
     ranges_init(&walk.expired_seqs);
     enum err err =
@@ -535,13 +535,14 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     if (err != OK)
         result->due.ttl_from_ms = from_ms;
 
-    /* Expired messages wait until the walk finds them due, so that one delete covers many. Those that it has collected
-     * before an error are deleted too. */
+    /* Deleting is put off so that one command covers many messages. check_ttl_row sets must_delete_now when a message
+     * is past its grace period, or the walk has reached its limit of rows. Even after an error, the messages collected
+     * so far have expired and can be deleted. */
     if (walk.must_delete_now && walk.expired_seqs.count > 0)
         add_delete(checker, result, walk.expired_seqs.items, walk.expired_seqs.count, DELETE_REASON_TTL);
 
-    /* A delete with more than WHOLE_DELETE_RANGES ranges may be applied only in part. Have the channel checked again at
-     * once, by making it due at a time in the past: the expiry of its first ttl row. */
+    /* One command does a limited amount of work. With more than WHOLE_DELETE_RANGES ranges of seqs, it may leave some
+     * messages undeleted. So check the channel again at once: ttl_from_ms serves as a due time in the past. */
     if (walk.must_delete_now && walk.expired_seqs.count > WHOLE_DELETE_RANGES)
         result->due.due_ms = MIN(result->due.due_ms, result->due.ttl_from_ms);
     ranges_done(&walk.expired_seqs);
@@ -796,9 +797,9 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     if (row->expires_ms >= lift->query->now_ms)
         return false;
 
-    /* A query reads about SCAN_READS_MAX rows. The next one continues with all rows that expire at resume_from_ms or
-     * later. A stop between two rows with the same time would count the first of them twice, so go on until the time
-     * changes. */
+    /* A long count is split into queries of about SCAN_READS_MAX rows each. The next query starts with the first row
+     * that expires at resume_from_ms. So never stop between two rows with the same expiry time: the earlier row would
+     * be counted again. */
     if (lift->ttl_rows_read >= SCAN_READS_MAX && row->expires_ms != count->previous_expires_ms) {
         count->resume_from_ms = row->expires_ms;
         return false;
@@ -806,8 +807,9 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     lift->ttl_rows_read++;
     count->previous_expires_ms = row->expires_ms;
 
-    /* The messages up to through_seq were already counted for the channel's limits. A deleted message can still have a
-     * ttl row, and must not count either. Try the deleted range of an earlier row first, to save a search. */
+    /* Leave out a message up to through_seq: the channel's limits delete it anyway, so it was counted before. Also
+     * leave out a message that is deleted already. last_deleted_range caches the last deleted range that was found,
+     * which can save a search in the store. */
     bool is_excluded = row->seq <= count->through_seq ||
                        (row->seq >= count->last_deleted_range.start && row->seq <= count->last_deleted_range.end);
     if (!is_excluded)

@@ -716,8 +716,9 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
     group->config_rows[0] = install->config_pos.index;
 }
 
-/* Makes the Raft log begin after the install's target: on disk by adding to batch, and in the group's fields. The
- * Raft core has already decided whether the entries after the target stay. */
+/* At the end of an install, the received rows include the effect of all log entries up to the target. The Raft core has
+ * already dropped these entries, and has either kept or dropped the later ones. This function makes the same change to
+ * the log on disk (by adding to `batch`) and to the group's fields. */
 static void receiver_reset_log(struct group *group, struct store_batch *batch)
 {
     struct raft_pos target = catchup_of(group)->receiver.install.target;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Produces this node's part of a certificate of erasure. The node signs what its replicas have recorded (proof.c): that
- * all nodes have purged one delete, or all deletes of one job. It asks no other node, and every replica of a slot
- * states the same. src/certificate defines the statement.
+/* Produces this node's part of a certificate of erasure, a signed document which says that certain deleted messages are
+ * gone from the files of all nodes. A certificate covers one delete, or all deletes of one job. The node signs what its
+ * own replicas have recorded (proof.c), and asks no other node. src/certificate defines the statement.
  *
  * Terms:
  *   slot       a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
@@ -61,7 +61,9 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
 
     ret->job = found.items[0];
 
-    /* Some purges cover only erasures (deletes that must be purged at once). They count only if the job is one. */
+    /* Ask whether all nodes have purged up to the log index at which the job ended. The slot records this progress
+     * twice: for all deletes, and for those that asked to be purged at once (`erases`). purge_scope_of chooses the
+     * record that applies to this job. */
     return msg_get_proof(node->msg, slot, ret->job.ended_index, purge_scope_of(ret->job.erases), &ret->proof,
                          /* why */ NULL);
 }
@@ -92,11 +94,11 @@ static bool save_first_log_index(void *log_index, const struct job_entry *entry)
     return false;
 }
 
-/* Brings the rows of a job into the store's cache, for all slots of which this node holds a replica. Errors are ignored
- * here, and handled when add_slots reads the rows again.
+/* Reads the rows of a job only to bring them into the store's cache, so that add_slots will not wait for the disk.
+ * Covers all slots of which this node holds a replica. Errors are ignored, because add_slots handles them when it reads
+ * the same rows.
  *
- * A prefetch callback gets the slot of the waiting call, which does not matter here, and one number. So the job is
- * named by the hash of its id. */
+ * The signature of a prefetch callback has no room for a string, so id_hash is the hash of the job's id. */
 static void prefetch_job(struct node *node, slot_id call_slot, uint64_t id_hash)
 {
     struct store_value value;
@@ -113,8 +115,8 @@ static void prefetch_job(struct node *node, slot_id call_slot, uint64_t id_hash)
         if (!atomic_load(&node->groups[slot].holds))
             continue;
 
-        /* Find the job's log index by the hash, and its row by the log index. The row has the id that read_job
-         * needs. */
+        /* read_job needs the job's id, which is in the job's row (row.job). Look up the hash to get the row's key, a
+         * log index, and then read the row. */
         enum err err = store_visit_jobs(node->store, /* snapshot */ NULL, slot, jobs_with_id_hash(id_hash),
                                         save_first_log_index, &log_index);
         if (err == OK)
@@ -207,7 +209,8 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
     struct certificate_slot *slots = arena_alloc(arena, node->groups_count * sizeof(*slots));
     statement->slots = slots;
 
-    /* A delete is in one slot, and a job is in all of them. */
+    /* The id of a single delete contains its slot and log index, so only that slot is read. Any other id names a job,
+     * and a job runs in all slots. */
     slot_id first_slot = 0;
     raft_index delete_index = 0;
     bool is_delete = parse_delete_id(node, id, &first_slot, &delete_index);

@@ -27,12 +27,13 @@
 _Static_assert((int)PEER_NONCE_BYTES == (int)NET_NONCE_BYTES && (int)STORE_NONCE_BYTES == (int)NET_NONCE_BYTES,
                "the nonce of a start");
 
-/* Called during the handshake of a peer that is new or has restarted. Stores and syncs its incarnation and start
- * counter before any vote or acknowledgement from it is accepted. So even after a crash, this node recognizes an older
- * copy of the peer's directory, which would have forgotten these votes.
+/* Called during the handshake of a peer that is new or has restarted. Stores the peer's incarnation and start counter.
  *
- * The loop blocks on the disk here, once per start of the peer. If the disk hangs, this node is silent, but it could
- * not vote or acknowledge entries during that time anyway. */
+ * The peer might later be started from an old copy of its data directory. It would then have forgotten the Raft votes
+ * and acknowledgements that it gave. The stored values reveal such a copy. They must survive a crash of this node, so
+ * they are synced before any vote or acknowledgement of the peer is accepted.
+ *
+ * The sync blocks the event loop, but only once per start of the peer. */
 static enum err on_peer_learn(const struct net_identity *peer, struct why *why, void *arg)
 {
     struct real *real = arg;
