@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks whether this running node could start again with its present files, without applying anything. The checks
- * follow the steps of a start: the configuration, the files that it names, the data directory, and the addresses.
+/* Checks whether this running node would come up again if it were restarted now, for example after its configuration
+ * file was edited. Nothing is changed. The checks follow the steps of a start: the configuration, the files that it
+ * names, the data directory, and the addresses.
  *
  * `now` is the configuration in use, and `next` the one that a start would read. The members are the nodes in
  * 'cluster.members'; a node without members runs alone. */
@@ -37,8 +38,9 @@ static enum err check_data_dir(const struct config *now, const struct config *ne
     if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which this user may not change", next->data_dir);
 
-    /* Skip the comparison for a node that runs alone. Such a node may change its name. It also adopts cluster_id and
-     * slot_count from its data directory unless they are configured, so `now` and `next` may rightly differ. */
+    /* A node that runs alone can start even if recorded_options differ between `now` and `next`. It is allowed to
+     * change its name. And if cluster_id and slot_count are not configured, a start takes them from the data
+     * directory. */
     if (now->members_count == 0)
         return OK;
     if (next->members_count == 0)

@@ -500,7 +500,7 @@ void backup_skip_rows(struct backup_reader *reader, int fd)
     backup_discard_input(reader);
     reader->checksum = checksum;
     reader->state.bytes += (uint64_t)(end_frame_offset - rows_offset);
-    reader->is_next_read_short = true;
+    reader->is_next_read_short = true; /* read little ahead: the next slot's rows are probably skipped too */
 }
 
 /* Accepts a valid BEGIN frame, if the input continues with one, and returns whether it did. backup_skip_damage calls

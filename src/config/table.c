@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the array of options from options.h, and parses, checks and prints their values by type. The file, the
+/* Parses, checks and prints the values of the server's configuration options, which options.h lists. The file, the
  * environment and the flags all set options through config_table_set.
  *
  * Terms: A key is the name of an option, such as "http.listen". Its row (struct config_row) describes it: type,

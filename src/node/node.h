@@ -486,7 +486,8 @@ uint32_t node_feature_level(const struct node *node); /* the level of this build
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
 /* As node_get_slot, but never blocks: has_counts is false if the counts are not in memory. */
 bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
-/* As node_get_slot, but reads no row: has_counts is always false. */
+/* Copies the part of a slot's status that needs no read of the database. The slot's counts and its digest (a hash of
+ * its rows) are left out, so ret->has_counts is false. Returns false if there is no such slot. */
 bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret);
 /* Whether this node has a replica of the slot but knows no leader, and no leadership transfer is under way. Does not
  * read the store. */

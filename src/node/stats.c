@@ -260,9 +260,9 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
     ret->tail_bytes = node->tail_bytes; /* the size of the newest Raft log entries, which are kept in memory */
     ret->log_max_bytes = node->options.log_max_bytes;
 
-    /* ret->overdue has one element for each kind of background work, such as purges or expiry. Each function below
-     * overwrites an element if it has work of that kind which is more overdue. Only leaders run delete jobs and collect
-     * the proofs that a purge is complete. */
+    /* For each kind of background work, such as purges or expiry, ret->overdue describes the work that is furthest
+     * behind schedule. Each function below overwrites an element if it finds a worse delay. Some work is done only
+     * by a slot's leader. */
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);
@@ -533,8 +533,7 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
 
-    /* Although the digest is not read, digest_index can be set: it is the last log entry that was applied to the stored
-     * rows, and the store has that index in memory. */
+    /* digest_index is the last log entry that was applied to the stored rows. The store has that index in memory. */
     store_last_applied(node->store, slot, &applied);
     ret->has_counts = false;
     ret->digest_index = applied.index;

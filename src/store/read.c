@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads of single rows, and snapshots. This file also keeps each thread's state for store_forbid_waiting and
- * store_count_reads. Scans are in iter.c.
+/* Reads single rows from this node's database, and creates snapshots of it. A thread can also forbid its own reads
+ * to wait for the disk (store_forbid_waiting), or have them counted (store_count_reads). Scans are in iter.c.
  *
  * Terms:
  * - A *slot* is a shard of the channels, with a Raft log of its own.
@@ -264,8 +264,9 @@ static enum err find_at_or_before(struct store *store, const struct store_snapsh
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family, key_bytes(&lower),
                                              key_bytes(&upper), /* is_scan */ false);
 
-    /* If the range is empty, RocksDB's backward search runs on through the removed rows of all earlier channels.
-     * Removed messages can be many, so for messages check first, with a forward search, that the range has a row. */
+    /* iter_last can be slow if there is no row between the bounds: RocksDB then steps backwards over the tombstones
+     * (markers of deleted rows) of all earlier channels. Messages can leave very many tombstones. So for messages,
+     * first check with iter_first that there is a row. */
     bool may_have_row = true;
     if (family == STORE_MESSAGES) {
         ops->iter_first(iter);

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Numbers the batches, so that a start can tell whether the write-ahead log has lost some.
+/* Detects at startup whether RocksDB's write-ahead log has lost writes (batches). For that, it numbers them.
  *
- * RocksDB flushes each column family by itself. Only the write-ahead log keeps a batch whole that has rows of both,
- * such as a delete with its record. But RocksDB opens a database without an error if a file of that log is missing or
- * cut. One column family can then have batches that the other lacks, or both can lack batches in the middle.
+ * The database has two column families, and one batch can change both. RocksDB flushes them to disk at different
+ * times, and after a crash it replays the log to complete them. But RocksDB reports no error if a file of the log is
+ * missing or truncated. One column family can then have batches that the other lacks, or both can lack batches in
+ * the middle.
  *
  * So in each column family, batch n adds a *batch marker* with the number n, and removes marker n - 1:
  *
@@ -15,9 +16,10 @@
  *
  * The database is consistent if both column families have marker 0 and one other marker, with the same number.
  *
- * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Tables never have
- * such a gap, since a flush first syncs the log. So it is the same in both column families. A read-only open stops at
- * such a gap. If the database passes the checks in that state, a start cuts the log there.
+ * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Such a gap is
+ * only in the log and never in tables, since a flush first syncs the log. So both column families lack the same
+ * batches. A starting node can repair that: it opens the database read-only, with only the batches before the gap.
+ * If the database passes the checks in that state, the node cuts the log at the gap.
  *
  * Terms: A *batch* is one atomic write of rows. A *table* is one of RocksDB's data files. A *column family* (`cf`)
  * is a part of the database with tables of its own: one has the delete log, the other all remaining rows. To *cut*
@@ -42,9 +44,10 @@ void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t
     marker_key(&current, number);
 
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
-        /* Remove the previous marker with RocksDB's SingleDelete, which vanishes together with its row in a flush.
-         * An ordinary delete would leave a tombstone for each batch in the tables. For batch 1, `previous` is marker 0,
-         * which is added and stays for ever. */
+        /* Remove the previous marker with SingleDelete: RocksDB then drops both the marker and the delete when it
+         * flushes them. An ordinary delete would leave a tombstone for each batch in the tables.
+         *
+         * Batch 1 has no marker to remove. It adds marker 0, which stays as proof that the first batch was not lost. */
         if (number > 1)
             rocksdb_writebatch_singledelete_cf(batch, rocks->handles[cf], (const char *)previous.data, previous.len);
         else

@@ -349,8 +349,11 @@ static bool has_lost_all_promises(struct store *store, uint32_t slot)
     return err != OK || was_lost;
 }
 
-/* Marks all slots as suspect, durably. The value of the mark says whether all promises may be lost, or only the last
- * ones. */
+/* Called at startup if this node may have lost data that it has acknowledged, and cannot tell in which slots. Stores
+ * a mark for every slot, which makes the slot wait for a copy from another node.
+ *
+ * The mark gives the cause: the whole promise file was missing (STORE_SUSPECT_ALL), or the file may have lost its
+ * last second of writes (STORE_SUSPECT_END). */
 static enum err mark_all_slots_suspect(struct store *store, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
@@ -642,8 +645,8 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
  * completely created. write_start_counter stores the identity later. */
 static enum err create_identity(struct store *store, const struct store_options *options, struct why *why)
 {
-    /* If the caller may not create a database, this one is not new: an earlier start was interrupted before it wrote
-     * the identity. Such a caller may not complete the creation either. */
+    /* The caller only wants to open an existing database. This database has no identity, so its creation was never
+     * finished. */
     if (!options->create || options->read_only)
         return why_set(why, ERR_NOT_FOUND, "creating the database was interrupted");
     if (has_row_in_default_family(store))
@@ -660,8 +663,8 @@ static enum err create_identity(struct store *store, const struct store_options 
     if (err != OK)
         return err;
 
-    /* The promise file comes before the identity, which write_start_counter stores. So a database with an identity but
-     * without this file has lost it. */
+    /* Create the promise file before the identity is stored. A crash then cannot leave an identity without the file.
+     * So if a later start finds only the identity, it knows that the file was lost. */
     FAILPOINT("store.empty");
     err = promise_create(store->engine, &store->identity, why);
     FAILPOINT("store.promise_made");

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes Raft configurations, for CONFIG entries and for installs (copies of a slot that are sent to
- * another node). config.h describes the format.
+/* Encodes and decodes Raft configurations: the lists of the nodes that replicate a slot. A configuration is stored
+ * in the Raft log (a CONFIG entry), and is sent along when a slot is copied to another node. config.h describes the
+ * format.
  *
  * Terms:
  * - A slot is a shard of the data, with its own Raft log.

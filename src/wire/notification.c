@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes NOTIFICATION frames (notification.h): subscriptions to slots, and notifications of the channels
- * that have changed.
+/* Encodes and decodes NOTIFICATION frames (notification.h). With them, one node subscribes to slots at another node,
+ * and that node reports which channels of these slots have changed.
  *
  * Terms:
  * - A slot is a shard of the data, with its own Raft log.

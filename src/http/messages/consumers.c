@@ -116,8 +116,9 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 }
 
 /* Runs when scan->slot has answered. For each consumer, the answer has the time of the oldest delete that it has not
- * confirmed there, or 0 if there is none. Keeps the earliest time of all slots in state->pending_since_ms. Fails a PUT
- * whose cursor is ahead of the slot's log. */
+ * confirmed there, or 0 if there is none. Keeps the earliest time of all slots in state->pending_since_ms. A PUT
+ * also uses this scan, to check its new cursor before storing it: the request fails if the cursor is ahead of the
+ * slot's log. */
 static enum err merge_lags_and_check_cursor(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct consumers_request *state = req->state;

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends a delete as a series of commands, one after the other, and adds up their results (delete_parts.h).
+/* Deletes ranges of messages from a channel (delete_parts.h). A large delete must not hold up other requests, so
+ * this file sends it as a series of commands with pauses between them, and adds up their results.
  *
- * Terms: A seq is the number of a message in its channel. A command is one change to a slot, which goes through the
- * slot's Raft log. A call (struct node_call) is an asynchronous operation that the node carries out for a request. A
- * part is one command of the series. The delete log is the durable record of all deletes. */
+ * Terms: A seq is the number of a message in its channel. A slot is a shard of the channels. A command is one change
+ * to a slot, which goes through the slot's Raft log. A call (struct node_call) is an asynchronous operation that the
+ * node carries out for a request. A part is one command of the series. The delete log is the durable record of all
+ * deletes. */
 #include "http/request/delete_parts.h"
 
 #include <inttypes.h>
@@ -66,8 +68,8 @@ static void part_done(struct request *req)
 
     struct msg_delete_result *deleted = &result->deleted;
 
-    /* If the caller had not compared the ranges with the channel's last seq (is_unchecked), they were all in the first
-     * command, and the slot has done so. Later parts need no such check. */
+    /* By now, all ranges have been compared with the channel's last seq. A caller sets is_unchecked only if they all
+     * fit into the first command, and the slot has accepted that command. */
     parts->is_unchecked = false;
 
     /* The slot limits the work of one command, so it may have deleted only up to end_seq. The rest is left for the next
@@ -100,11 +102,11 @@ static void send_part(struct request *req)
     struct delete_parts *parts = req->delete_parts;
     uint32_t count = MIN(parts->remaining_count, HTTP_DELETED_AT_ONCE);
 
-    /* A client must get an error if it names a seq above the channel's last one. If nobody has checked that yet
-     * (is_unchecked), the slot does: by default, it refuses such a range.
+    /* A range may end above the channel's last seq. Without COMMAND_CLAMP, the slot refuses such a range. With the
+     * flag, it shortens the range.
      *
-     * Once the ranges have passed the check, they must not be refused later, even if the channel is removed meanwhile.
-     * COMMAND_CLAMP tells the slot to shorten a range that is too long, instead of refusing it. */
+     * If nobody has compared the ranges with the last seq yet (is_unchecked), such a range is the client's mistake,
+     * and must be refused. Otherwise the request was valid, and must not fail because the channel was removed since. */
     uint16_t clamp_flag = parts->is_unchecked ? 0 : COMMAND_CLAMP;
     struct command command = {
         .kind = COMMAND_DELETE,

@@ -81,9 +81,9 @@ static void slice_done(struct request *req)
     /* The slice has timed out for one of two reasons. Usually the slot has not reached min_index yet, and another slice
      * follows.
      *
-     * Otherwise, the call was waiting for this node to apply all writes that were committed before the call began, as a
-     * linearizable read must. If the node always lags by a second, every new slice would wait for newer writes and time
-     * out too. So make one last call, with all the time that is left. */
+     * But if min_index was reached, this is a linearizable read on a node that lags: the call was waiting for the
+     * node to apply all writes that were committed before the call began. If the node always lags by a second, every
+     * new slice would wait for newer writes and time out too. So make one last call, with all the time that is left. */
     options->is_last_call = call->applied_index >= options->min_index;
     start_slice(req, options);
 }

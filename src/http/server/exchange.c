@@ -282,7 +282,8 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     ex->caller_kind = classify_caller(&ex->req);
     if (err == OK)
         err = admit(ex);
-    /* A place in the lobby or in the operators' reserve is lent for one request, so close after the reply. */
+    /* A connection above the normal limit uses a spare place: in the lobby, or one reserved for operators. Close it
+     * after this one request, to free that place for others. */
     ex->must_close |= connection->place.kind != PLACE_CLIENT;
 
     ex->req.refusal = err;
@@ -457,7 +458,8 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
         if (!can_continue(ex))
             return run_handler(ex, reply_with_refusal);
 
-        /* Try the next handler's queries on the cache. If they need the disk, that handler runs on a worker. */
+        /* The next handler may read the database, but this thread must not wait for the disk. So try to answer its
+         * queries from memory now. If that fails, run_handler passes the handler to another thread. */
         exchange_try_cache(ex);
         return run_handler(ex, ex->next_handler);
     case REQUEST_ON_WORKER: /* a worker has run the last handler, so the reply is ready */

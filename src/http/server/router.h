@@ -15,7 +15,8 @@ const char *routes_allowed_methods(const struct route *path_route, struct arena 
 /* Sets req->id, which names the request in logs and errors, from the header X-Request-Id, or to a random id. Sets
  * req->trace from the header traceparent (W3C Trace Context). */
 void request_set_id(struct request *req);
-/* Sets req->path and req->route, which decides the format of errors. For OPTIONS, the route stays NULL.
+/* Parses the URL's path into req->path, and sets req->route to the route for that path and `method`. For OPTIONS,
+ * the route stays NULL.
  * Errors: those of path_parse, ERR_NO_ROUTE, ERR_METHOD_NOT_ALLOWED */
 enum err request_find_route(struct request *req, const char *method, struct why *why);
 /* Reads target, method and headers: finds the route, checks access, and parses the path and the query. Everything that

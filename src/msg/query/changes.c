@@ -367,9 +367,9 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
     return err == OK ? OK : view_fault(view, err, "deleted ranges and edits", from_seq, why);
 }
 
-/* Adds a delete to the answer. Normally only its ranges are added, to lookup->deleted. If the query wants records, the
- * whole record is appended to change->records instead. Its ranges then go to covered_by_records, so that finish_answer
- * can keep the same seqs out of change->deleted. */
+/* Adds `row`, a record of the delete log, to the answer. Normally the reader gets only the deleted ranges of seqs.
+ * If the query wants records, the reader gets a copy of the whole record instead. The ranges are then noted in
+ * covered_by_records, so that finish_answer does not report the same seqs a second time as plain ranges. */
 static void add_delete_record(struct changes_lookup *lookup, const struct row_delete_record *row,
                               uint32_t *records_capacity)
 {
@@ -581,8 +581,10 @@ static enum err read_messages(struct changes_lookup *lookup, struct why *why)
 
 /* ---- one reader --------------------------------------------------------------------------------- */
 
-/* Removes from the answer's edited messages those that it also has as new messages. Only a query with `newest` has such
- * duplicates, because only it collects the edits of messages after the reader's position. */
+/* Keeps an answer from listing a message twice, as new and as edited: removes such messages from the edited ones.
+ *
+ * This happens only with query->newest, which asks for just the last few new messages. Edits are collected before it
+ * is known which new messages are left out, so such a query collects the edits of all new messages. */
 static void remove_duplicate_edits(struct changes_lookup *lookup)
 {
     struct msg_change *change = lookup->change;

@@ -10,9 +10,9 @@
  * The page ends after `limit` messages, `max_bytes` bytes or MSG_PAGE_MAX_DELETED deleted ranges. After the last
  * message it still skips deleted ranges, so that `more` is set only if a visible message follows.
  *
- * RocksDB reads a memtable much faster forwards than backwards. A descending page therefore first finds its lowest seq
- * by reading only the deleted ranges, and then reads the messages in ascending order. It reads them one by one in
- * descending order only if max_bytes ends the page earlier.
+ * RocksDB reads its in-memory rows much faster forwards than backwards. A descending page therefore first finds its
+ * lowest seq by reading only the deleted ranges, and then reads the messages in ascending order. It reads them one
+ * by one in descending order only if max_bytes ends the page earlier.
  *
  * Terms:
  * - A seq is the number of a message in its channel: 1, 2, 3, ...
@@ -500,8 +500,9 @@ static void list_damaged_tail(const struct msg_page_query *query, struct arena *
     bool includes_readable_end = query->to_seq == 0 || query->to_seq >= page->last_seq; /* 0: no upper bound */
     bool is_in_window = includes_readable_end && query->from_seq <= seq;
 
-    /* If the window takes several pages, report the damage only on the page with the highest seqs. Normally that is the
-     * last page. With `descending` or `newest`, the page is taken from the top of the window, so it is this one. */
+    /* If the window takes several pages, report the damage only on the page with the highest seqs. Normally that is
+     * the last page, where `more` is false. A query with `descending` or `newest` always gets the highest seqs of
+     * its window. */
     bool has_end_of_window = !page->more || query->descending || query->newest;
     bool reaches_tail = is_in_window && has_end_of_window;
     if (!reaches_tail)

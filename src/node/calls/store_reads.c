@@ -165,8 +165,9 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     if (err == OK && query->kind == MSG_QUERY_PAGE && ret->page.damaged_count > 0)
         damage_found(node, slot);
 
-    /* The client may have to get another error than that of the read, for example because the replica has become
-     * unreadable meanwhile. That error then replaces the answer. */
+    /* Even a successful read may be unusable, for example if an install was replacing the rows meanwhile.
+     * outcome_for_client then returns an error that replaces the answer. If the read's result stands, it returns
+     * `err`. */
     struct why client_why = {.err = OK};
     enum err client_err = outcome_for_client(node, slot, err, &client_why);
     if (client_err != err) {

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Where calls enter the node. Calls from other threads go through a queue that the loop empties in each turn; calls
- * from other nodes start at once. This file also creates and frees the state of calls/.
+/* Accepts requests (calls) for this node, and passes them to its event loop. Calls from other threads go through a
+ * queue that the loop empties in each turn; calls from other nodes start at once. This file also creates and frees
+ * node->calls, the state that the files of this directory share.
  *
  * Terms: a *call* is a request that the node's event loop carries out asynchronously; a *turn* is one iteration of
- * that loop. A *command* is a call that writes, and also the encoded bytes that some other kinds of calls carry
- * (call->command). A *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. */
+ * that loop. A *command* is a call that writes. call->command has the encoded write; some other kinds of calls keep
+ * their encoded request there too. A *slot* is a shard with its own Raft log, and a *group* is this node's state for
+ * one slot. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -55,13 +57,15 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
     /* A node that the cluster does not accept refuses all calls, with the two exceptions below. */
     enum err err = node_rejection(node);
 
-    /* The cluster knows this node with another data directory. An ANNOUNCE call brings a new list of members, which may
-     * admit this node again. */
+    /* The cluster rejects this node because its data directory is not the one with which it joined, for example
+     * after a disk was replaced. Allow ANNOUNCE calls: they bring a new list of members, which may admit this node
+     * again. */
     if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
         return OK;
 
-    /* A restore from a backup has made a second cluster, and this node has stopped serving. The operator must still
-     * be able to list and clear the alarm about that. Requests about alarms are JOB calls. */
+    /* A backup was restored while the original cluster still exists. The two clusters must not both serve, so this
+     * node has stopped serving and raised an alarm. Allow JOB calls: the operator needs them to list and clear
+     * alarms. */
     if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
         return OK;
     if (err != OK)
@@ -210,6 +214,8 @@ void calls_new(struct node *node, call_handler *const *table)
                                                      .max_bytes = node->options.submit_max_bytes,
                                                      .on_wake = node->world.wake,
                                                      .arg = node->world.arg});
+
+    /* `window` limits the number of writes in progress. It begins at its maximum, and admission.c adapts it. */
     atomic_store(&calls->window, node->options.submit_max_commands);
 
     heap_init(&calls->deadlines);

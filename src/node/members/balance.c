@@ -267,11 +267,12 @@ static bool count_leaders(const struct node *node, struct balance_slot *slots, s
         const struct group *group = &node->groups[i];
         bool has_replica = atomic_load(&group->holds);
 
-        /* Without a replica of the slot, this node learns its leader only from other nodes (reported_leader). While
-         * the leader changes, they report none; handover_ms is when that began. The slot would be missing from its new
-         * leader's count, so that node would be given too many slots.
+        /* Without a replica of the slot, this node learns the leader only from reports of other nodes. During a
+         * change of leader, which began at handover_ms, no leader is reported. Counting now would miss one slot of
+         * the new leader, and the plan would give that node too many slots.
          *
-         * So wait for the report, but only for a few seconds (UP_MS). After that, the slot counts for no node. */
+         * So return false during the first few seconds (UP_MS). If there is still no report then, the slot counts
+         * for no node. */
         bool is_unreported = !has_replica && group->reported_leader == 0;
         bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
         if (is_unreported && is_recent)

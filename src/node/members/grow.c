@@ -149,8 +149,8 @@ static void add_one(struct node *node, const struct node_member *member)
 }
 
 /* Adds nodes that the last round has found addable. A node that is alone adds them all at once. A cluster of several
- * nodes grows by itself only after a restore, and by one node at a time: it adds the first addable node, unless the
- * previous request is still open. */
+ * nodes grows by itself only after a restore, and by one node at a time: it adds the first addable node, unless
+ * another node is still being added. */
 static void add_addable_nodes(struct node *node)
 {
     const struct growth *growth = &node->membership->growth;
@@ -601,8 +601,8 @@ static void end_growth_after_restore(struct node *node)
     disk_want_sync(node);
 }
 
-/* Keeps the alarm missing_nodes raised while slots lack copies because listed nodes are not added, and ends it
- * otherwise. */
+/* Raises the alarm missing_nodes if slots have too few copies because nodes in 'cluster.members' have not joined.
+ * Otherwise ends the alarm. A node that has stopped serving after a restore adds no nodes, so it ends the alarm too. */
 static void report_missing(struct node *node)
 {
     const char *obstacle = node->membership->growth.obstacle;
