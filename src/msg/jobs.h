@@ -87,9 +87,13 @@ struct msg_unproven {
     uint64_t unerased;             /* proven.erased + 1 if an erasure waits for its proof; otherwise 0 */
     uint64_t job_waiting_since_ms; /* since when the first job that has changed above proven.applied waits; 0: none */
 };
-/* Tells the leader of a slot what it still has to prove. Finds the first delete, or end of a job, that is not known to
- * be applied on all nodes, and the first that is not known to be purged on all. Also reports whether an erasure waits
- * for its proof, and since when a job does. Errors: those of the store */
+/* The leader of a slot has to prove that all nodes have applied and purged each delete and each end of a job. This
+ * function finds where that work must continue. In *ret, 0 means that nothing is waiting:
+ * - unapplied: the log index of the first such entry that some node may not have applied yet.
+ * - unpurged: the log index of the first such entry that some node may not have purged yet.
+ * - unerased: like unpurged, but only for erasures (urgent deletes), and only a lower bound.
+ * - job_waiting_since_ms: since when the first unapplied job has been waiting.
+ * Errors: those of the store */
 MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);
 
 #endif

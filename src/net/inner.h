@@ -91,7 +91,8 @@ struct net_peer {
         dropped, waiting_bytes, connects, garbage;
 };
 
-/* Creates a peer that is not connected yet (see net_peer_start). is_newer: the member table lacks it. */
+/* Creates a peer that is not connected yet (see net_peer_start). is_newer is true for a peer that this node's member
+ * table does not list; that peer may have a newer table. */
 struct net_peer *net_peer_new(struct net *net, const struct net_member *member, bool is_newer);
 /* Closes the peer's links without callbacks, and frees the peer. */
 void net_peer_free(struct net_peer *peer);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The bookkeeping of purges: stores the markers that request a purge and the last completed purge, and collects
- * the key ranges of a struct store_purge. rocks_purge.c rewrites the files.
+/* A deleted row stays in the database's files until they are rewritten, which a purge forces. This file does the
+ * bookkeeping: it records which purges are needed and which are done, and collects the key ranges that a purge must
+ * cover. rocks_purge.c rewrites the files.
  *
  * Terms: A *purge* removes the bytes of deleted rows from the files. A *marker* is a log index and a time, stored
  * for one slot (shard). It says either up to which entry of the Raft log the slot must be purged, or up to which it
@@ -138,8 +139,7 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
     /* STORE_DEFAULT has the values of the node, and STORE_SLOTS the state and settings of all slots. */
     bool keys_begin_with_slot = family != STORE_DEFAULT && family != STORE_SLOTS;
     if (!keys_begin_with_slot) {
-        /* The slot's rows are not adjacent in this family, so take the whole family, which is small. That covers the
-         * other slots' rules for the expiry of messages too, which can name channels of this slot. */
+        /* The slot's rows do not form one key range in this family. So take the whole family, which is small. */
         append_range(purge, make_engine_key((uint8_t)family, BYTES_NONE),
                      make_engine_key((uint8_t)(family + 1), BYTES_NONE));
         return;

@@ -87,8 +87,10 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
     return err == OK && !record_has_seqs(&ret->record) ? ERR_CORRUPT : err;
 }
 
-/* Decodes a row of the family STORE_USERS, whose key shows what it is: a proof, a delete job, or a user row
- * (STORE_USERS_CHANNEL). ret->log_index gets the index up to which the proof holds, or that of the job. */
+/* Decodes a row of the family STORE_USERS into *ret. This family has three kinds of rows, which differ in their keys:
+ * - A proof. Its key has the log index up to which the deletes were purged.
+ * - A delete job. Its key has the log index of the command that began the job.
+ * - A user row (STORE_USERS_CHANNEL). Its key has the user and the channel. */
 static enum err decode_users_family_row(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = slot_of_key(key);
@@ -371,8 +373,8 @@ bool store_raw_next(struct store_raw *raw)
     if (!raw->rows->valid)
         return false;
 
-    /* A damaged row must not be copied to another node, so record_open verifies its checksum. A valid key is shorter
-     * than KEY_MAX_BYTES, because set_bounds must append a byte to it to resume after this row. */
+    /* A damaged row must not be copied to another node, so record_open verifies its checksum. A key of KEY_MAX_BYTES or
+     * more also counts as damage, because no valid key is that long. */
     struct reader unused_fields;
     if (raw->rows->key.len >= KEY_MAX_BYTES)
         raw->err = ERR_CORRUPT;

@@ -148,7 +148,8 @@ bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before);
  * that the batches up to last_batch include all synced ones. If a gap follows last_batch, this function cuts the log
  * there, so that the open for writing sees the same batches.
  *
- * Sets *ret_is_intact to true if the log exists and had nothing after last_batch. Errors: as in sys/file.h */
+ * Sets *ret_is_intact to false if the log is missing or had bytes after last_batch. That is no error, since no synced
+ * batch was lost; the node only logs a warning. Errors: as in sys/file.h */
 MUST_USE enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_is_intact, struct why *why);
 
 /* Returns the total size of the files of the write-ahead log, or 0 if they cannot be listed (rocks_wal_files.c). */

@@ -137,9 +137,11 @@ static uint32_t append_parts(const struct store_purge_range *range, const struct
     return inside_count;
 }
 
-/* Splits the purge's large ranges into parts. The ranges must be sorted and merged. A part without garbage is then
- * not rewritten, and a purge that takes steps can pause often. The last level has most of the bytes, so the splits
- * are at the borders of its tables. */
+/* Splits the purge's large key ranges into smaller ones. A purge can pause only between two ranges, and it need not
+ * rewrite a range without garbage. So smaller ranges allow more pauses and save work.
+ *
+ * The splits are at the first keys of the tables in the last level, because that level has most of the bytes.
+ * purge->ranges must already be sorted and merged. */
 static void split_large_ranges(struct rocks *rocks, struct store_purge *purge)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
@@ -527,9 +529,9 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     if (err == OK && *ret_kept == NULL)
         err = file_sync_dir(rocks->db_dir, why);
 
-    /* RocksDB can be late in deleting a file that nothing needs: an old write-ahead log, or a replaced table
-     * (kept_by_iterator) whose readers have all finished. Prompt it, so that a later call finds the file gone. The
-     * kept_by_* strings are unique constants, so comparing the pointers is enough. */
+    /* An old file may still exist only because RocksDB is late in deleting it. That applies to an old write-ahead log,
+     * and to a replaced table whose readers have all finished. Make RocksDB delete such files now, so that a later call
+     * can complete the purge. The kept_by_* strings are unique constants, so comparing the pointers is enough. */
     bool is_old_file_unused = *ret_kept == kept_by_log || (*ret_kept == kept_by_iterator && !has_old_reader(rocks));
     if (err == OK && is_old_file_unused)
         err = prompt_removal_of_unused_files(rocks, purge, why);

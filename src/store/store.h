@@ -319,7 +319,8 @@ MUST_USE enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t 
 MUST_USE enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        enum store_slot_key key, struct store_value *value, struct bytes *ret);
 
-/* Reads the purge marker that the slot stores under the key `kind`, such as STORE_SLOT_REMAINS. */
+/* Reads one of the slot's purge markers. Depending on `kind`, the marker says up to which log index the slot must be
+ * purged (store_put_purge_marker), or has been purged (store_put_purged). */
 MUST_USE enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_slot_key kind,
                                          struct row_purge_marker *ret); /* zeros if none */
 /* Reads when this replica was last known to be up to date (store_put_current). */

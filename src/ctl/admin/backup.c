@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `backup` and `backup record`. backup/backup.h describes the format of a backup.
+/* The command `backup` downloads a backup of the cluster, and `backup record` tells the cluster that a backup was
+ * saved. backup/backup.h describes the format of a backup.
  *
  * A backup is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct
  * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So

@@ -8,8 +8,8 @@
  * Terms: a seq is the number of a message in its channel, and a gap is a range of seqs without messages. The limits
  * of a channel make the server delete its old messages. A legal hold protects channels from deletes and expiry.
  * `export` reads each channel page by page. `messages export` reads one stream of the messages that a selector
- * (conditions on users, channels and time) matches. Each line of that stream has a cursor, with which it can be
- * resumed there.
+ * (conditions on users, channels and time) matches. Each line of that stream has a cursor: a token with which a new
+ * request can continue after that line.
  *
  * An int result is an exit code (enum ctl_exit). */
 #include "client/json.h"
@@ -98,9 +98,10 @@ static int append_channel_state(struct export *export, bool is_gap)
 {
     json_t *reply = NULL;
 
-    /* Both facts are in the server's description of the channel. `export --all` got a description when it listed the
-     * channels, which is reused if it ends at the same seq as the export. `export CHANNEL` has none: the pointer is
-     * NULL, in which jtree_get_u64 finds nothing. The same holds for `reply` after a failed fetch. */
+    /* Both facts are in the server's description of the channel. `export --all` already has a description from listing
+     * the channels. Reuse it if its last seq is the last seq of the export. Otherwise fetch a new description.
+     *
+     * A missing description is NULL, which the JSON getters treat like an empty object. */
     bool can_use_listing = jtree_get_u64(export->listed_description, "last_seq", 0) == export->to_seq;
     int code = can_use_listing ? CTL_OK : fetch_channel_description(export, &reply);
     const json_t *description = can_use_listing ? export->listed_description : reply;
@@ -433,7 +434,7 @@ static bool read_stream(struct export_download *stream, struct buf *problem)
 {
     struct export *export = &stream->export;
     struct client_reply reply;
-    struct why why = {.text = "the reply ended early"}; /* for a stream that ends without an error or a total */
+    struct why why = {.text = "the reply ended early"}; /* client_call replaces this text if it fails */
     client_reply_init(&reply);
 
     buf_clear(&export->path);

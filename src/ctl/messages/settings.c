@@ -291,12 +291,13 @@ static int check_rule_deletes_nothing(struct ctl_setting *setting, const char *p
     return CTL_REFUSED;
 }
 
-/* Creates a retention rule. If the cluster has one with that name, it stays, and the line fails unless the two are
- * equal. Without --yes (setting->may_delete), refuses a rule that would delete messages at once. */
+/* Imports one retention rule. If the cluster already has a rule with that name, nothing changes: the function succeeds
+ * if the two rules are equal, and fails if they differ. Without --yes (setting->may_delete), refuses a rule that would
+ * delete messages at once. */
 static int import_rule(struct ctl_setting *setting, const json_t *rule)
 {
-    /* The rule becomes the body of a request. With a member "dry_run", the server could accept it without setting
-     * it. */
+    /* The members of `rule` are passed on to the server. If they included "dry_run": true, the server would report
+     * success without creating the rule. So refuse that member. */
     const char *name = jtree_get_text(rule, "name", "");
     if (*name == '\0' || json_object_get(rule, "dry_run") != NULL)
         return refuse(setting, "'rule' must be an object with a 'name', and without 'dry_run'");

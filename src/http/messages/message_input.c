@@ -404,8 +404,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
 enum err message_input_read_raw(struct request *req, struct message_input *item)
 {
     init_item(req, item);
-    /* The query_ functions and parse_time write their error to `why`, so make that the item's own. check_payload_size
-     * and parse_ttl store their error in the item themselves. */
+    /* Any error text must end up in item->why. The functions below write it there, through either `why` or `item`. */
     struct why *why = item->why = arena_zero(&req->arena, sizeof(*why));
 
     item->message.payload = req->body;

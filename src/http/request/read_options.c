@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the consistency parameters of a read, and makes the READ call that satisfies them (read_options.h).
+/* Parses the parameters with which an HTTP client says how fresh the data of a read must be, and waits until the data
+ * is that fresh (read_options.h).
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
  * log. A READ call waits until this node's store is up to date, or lets another node answer the request's queries. A

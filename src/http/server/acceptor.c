@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Accepts connections for all event loops. The first loop listens and passes each new connection to the loop with
- * the fewest.
+/* Accepts the HTTP server's new connections. Only the first event loop listens. It passes each connection to the loop
+ * that has the fewest connections.
  *
- * While the lobby of a listener is full (places.h), or after accept() has failed for lack of descriptors or memory, the
- * loop stops listening for a moment, and new clients wait in the kernel's queue.
+ * A connection above the limit on connections is still accepted, but into the "lobby", where it can send the headers of
+ * one request, such as a health check. While the lobby of a listener is full (places.h), or after accept() has failed
+ * for lack of descriptors or memory, the loop stops listening for a moment, and new clients wait in the kernel's queue.
  *
- * Terms: A listener is a listening socket: the main one, or the one for admins. A place is a connection's unit in
- * the limits on connections (places.h). A connection above the limit gets a place in the lobby, where it can send
- * the headers of one request. A turn is one iteration of an event loop. */
+ * Terms: A listener is a listening socket: the main one, or the one for admins. Each open connection occupies one of a
+ * limited number of places, in the lobby or outside it. A turn is one iteration of an event loop. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -164,8 +164,8 @@ void acceptor_accept(struct loop *loop, enum source source)
     }
 }
 
-/* Closes the listeners at shutdown. Clients in the kernel's queue are accepted first, within the limit, because they
- * may have sent a request. */
+/* Closes the listening sockets at shutdown. Clients that wait in the kernel's queue may already have sent a request,
+ * and closing the socket would reset their connections. So first accept as many of them as there is room for. */
 static void close_listeners(struct loop *loop)
 {
     struct http *http = loop->http;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Protects a node without tokens from requests that a web page of another site makes a browser send. browser.h has the
- * rules.
+/* Protects against cross-site requests. Any web page can make a browser send requests to a node, and a node that
+ * requires no access tokens would obey them. browser.h has the rules by which such requests are refused.
  *
  * Terms: An origin is the scheme, host and port of a web page. In DNS rebinding, an attacker points the name of a
  * page at the node, so that both have the same origin. An authority is "host:port". */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Produces the rows of a delta.
+ * Brings a replica up to date that is too far behind to catch up from the Raft log. This file runs on the sending node,
+ * and selects the stored rows that have changed since the replica fell behind. These rows are called a delta.
  *
  * The receiver has applied the log up to index A, the base. The snapshot of the source is at index T, the target. After
  * the slot-wide values, a delta sends what has changed in between:
@@ -284,8 +285,12 @@ static bool needs_dedup_scan(const struct delta_changes *changes)
 }
 
 /* ---- parts of a channel ---------------------------------------------------------------------------- */
-/* For each seq in the window, adds the deleted range that contains it to the chunk, until the chunk is full. The
- * cursor's `number` is the last seq of the last range that was sent. */
+/* Adds the channel's changed deleted ranges to the chunk, until the chunk is full. changes->starts (the window) has the
+ * first seqs of deletes that the receiver has missed, in ascending order. For each seq, the stored range that contains
+ * it is sent.
+ *
+ * Several deletes can share a range: deletes of 3-5 and 6-9 are stored as 3-9. To send that range only once,
+ * writer->at.number remembers the last seq that was sent, here 9. */
 static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -505,9 +510,10 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
     return err == OK ? OK : source_fault(source, err, what, why);
 }
 
-/* PART_DEDUP_SCAN: adds the channel's dedup rows above the base. Normally each was sent with its message, and there is
- * nothing to do. But a dedup row outlives a deleted message. So if a new message may have been deleted, the rows are
- * found by scanning each generation. */
+/* PART_DEDUP_SCAN: adds to the chunk the channel's dedup rows that the receiver lacks. Normally there is nothing to do,
+ * because each dedup row was looked up through its message and sent with it. But when a message is deleted, its dedup
+ * row remains, and can no longer be found that way. So if a message newer than the base may have been deleted, this
+ * function scans the channel's dedup rows in each generation. */
 static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     const struct msg_source *source = writer->source;

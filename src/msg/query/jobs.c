@@ -168,9 +168,9 @@ static bool stop_at_recent_proof(void *arg, const struct row_proof *row)
     return !old->has_recent && row->purged < old->query->max_index;
 }
 
-/* Lowers proven->erased and proven->purged to their values before the first proof in the period query->recent. A delete
- * record or job is kept until its purge is proven. Ignoring recent proofs keeps it a while longer, so that a client has
- * time to fetch the result. */
+/* Makes recently proven purges look unproven in *proven. A delete record or job is kept until its purge is proven, but
+ * a client then still needs time to fetch the result. So this function sets proven->erased and proven->purged back to
+ * the values that they had before the first proof in the time period query->recent. */
 static enum err ignore_recent_proofs(struct store *store, const struct store_snapshot *snapshot,
                                      const struct msg_awaited_query *query, struct msg_proven *proven)
 {
@@ -459,8 +459,8 @@ static enum err list_outstanding(struct job_page_search *listing)
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-/* Goes through listing->candidates, from the last one if `backwards`, until it finds a job that is running or is not
- * yet purged on all nodes. Adds that one job to the answer. */
+/* Adds one job to the answer: the newest candidate that is still running or is not yet purged on all nodes. With
+ * `backwards`, adds the oldest such candidate instead. listing->candidates must be sorted newest first. */
 static enum err add_first_unpurged(struct job_page_search *listing, bool backwards)
 {
     uint32_t count = listing->candidates_count;
@@ -840,8 +840,9 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     if (err == OK)
         err = find_first_unproven(source, state.floor, state.proven.applied, &unapplied);
 
-    /* Normally the delete log shows the first unpurged delete. But if the floor has passed proven.purged, the records
-     * between the two may be gone, and any of those entries may have been a delete. Then report the first of them. */
+    /* Normally the delete log shows the first unpurged delete. But its record may already be gone. Say the purge is
+     * proven up to entry 40, and the records up to entry 50 (the floor) were removed. Any of the entries 41 to 50 may
+     * have been a delete, so report 41. */
     if (state.floor.index > state.proven.purged)
         unpurged.index = state.proven.purged + 1;
     else if (err == OK)

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Plans DROP_SENDERS commands (msg/sweep.h). sweep_window.c supplies the user rows, and each channel passes three
- * stages:
+ * Finds the users who have no message left in a channel, so that the store can forget that they ever wrote there. The
+ * store keeps that fact in a "user row". This file builds the DROP_SENDERS commands that remove such rows
+ * (msg/sweep.h). sweep_window.c loads the user rows, and each channel passes three stages:
  *
  * 1. Choose the candidates: the rows that a command could mark or remove. Most rows are settled without reading any
  *    other message than the user's first one.
- * 2. Read the channel's messages, and strike out their senders. This ends as soon as no candidate is left.
- * 3. List those who are left in commands. Each step first reads the messages that have arrived since the last one.
+ * 2. Read the channel's messages, and rule out each candidate who has sent one. Stop early if no candidate is left.
+ * 3. Put the remaining candidates into commands. Before each command, read any messages that have arrived meanwhile.
  *
  * Every step has its own snapshot. That is enough, because a deleted message never returns, and a new one gets a higher
  * seq than all earlier ones, even if the channel was forgotten in between.
@@ -232,8 +233,9 @@ static enum err build_drop_command(struct step *step)
         if (map_find(channel->unseen_candidates, name) == NULL)
             continue; /* stage 2 has found a message of this user */
 
-        /* Check that the user row still exists. Since the window was filled, a request may have erased all traces of
-         * the user. Commands are stored in the Raft log, so this one would bring the name back to the disk. */
+        /* Skip a user whose row no longer exists. After the sweep loaded the row, a request may have erased all traces
+         * of the user. Commands are stored in the Raft log, so naming the user in a command would write the erased name
+         * to disk again. */
         err = store_get_user_channel(view->store, view->snapshot, view->slot, name, view->channel,
                                      /* ret, unused */ &(struct row_user_channel){0});
         if (err == OK)
@@ -341,8 +343,8 @@ static enum err examine_window(struct step *step)
     return OK;
 }
 
-/* Makes one step with a filled window: takes a snapshot, reads the slot's state and legal holds, and examines
- * channels. */
+/* Does one step of the sweep: examines channels whose user rows are already in memory. The step reads from a new
+ * snapshot of the store, which is closed again before this function returns. */
 static enum err examine_in_snapshot(struct msg_sweep *sweep, struct msg_swept *ret)
 {
     struct step step = {.sweep = sweep, .ret = ret};

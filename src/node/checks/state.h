@@ -33,8 +33,9 @@ static inline struct slot_checks *checks_of(const struct group *group)
     return &group->node->checks->slots[group->slot];
 }
 
-/* Stops a check for which no call waits, drops a snapshot that no call has asked for in time, and answers the calls
- * whose snapshot will never be taken. Called once a second. */
+/* Cleans up after checks of the slot that cannot finish. Called once a second. A check on this replica needs both a
+ * snapshot of the rows and a call in which the leader asks for their digest. Either can come first. This function gives
+ * up a snapshot whose call is missing, and answers "unchecked" to a call whose snapshot does not come. */
 void check_slot_each_second(struct group *group);
 /* Discards the result of the replica's last check, because the slot's rows have been replaced. */
 void check_slot_discard_result(struct group *group);

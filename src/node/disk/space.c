@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps a node working while its disk fills up: appends stop first, deletes last, and reads and votes never.
+/* Keeps a node working while its disk fills up. The node first refuses new messages. It accepts deletes for as long as
+ * possible, and never refuses reads or Raft votes.
  *
  * The disk thread measures the free space once a second. A measurement yields two values, enum space_level and enum
  * space_reserve (space.h). The arrays level_refusals and reserve_refusals say what the node refuses for each value.
@@ -172,11 +173,12 @@ static bool voter_refuses_deletes(const struct node *node, const struct raft_sta
     return is_full && lacks_committed;
 }
 
-/* Whether at least half of the voters refuse deletes, so that a delete could not commit. Only followers are examined:
- * the caller checks this leader's own disk.
+/* Returns whether at least half of the slot's voters refuse deletes for lack of disk space. Called on the leader. Only
+ * followers are examined, because the caller checks the leader's own disk.
  *
- * The leader must not propose one then. Entries commit in order, so the delete would block all later ones. After an
- * election that would even stop reads, because a new leader serves none until an entry of its own has committed. */
+ * If the result is true, a delete could not reach a majority, and the leader must not add it to the Raft log. Entries
+ * commit in order, so the stuck delete would block all later entries. After an election that would even stop reads,
+ * because a new leader serves none until an entry of its own has committed. */
 static bool are_half_exhausted(const struct group *group)
 {
     struct raft_status status;
@@ -535,8 +537,11 @@ static void transfer_leaderships(struct node *node)
         log_warn("node", "handing over leadership to nodes with free disk space", "slots=%" PRIu32, moved);
 }
 
-/* Logs that the free space has crossed the hard limit, and raises the alarm if the disk has become full. The alarm ends
- * only above the soft limit (report_low). before: the level of the previous measurement. */
+/* Logs that the disk has become full, or is no longer full. `before` is the level of the previous measurement. The
+ * texts say "as a follower" because only followers stop appending at this limit; a leader already stops at the soft
+ * limit.
+ *
+ * A full disk also raises an alarm. report_low ends the alarm when the free space is above the soft limit again. */
 static void report_full(struct node *node, const struct space_measurement *measured, enum space_level before)
 {
     bool is_full = measured->level >= SPACE_FULL;

@@ -157,7 +157,8 @@ static void handle_answer(struct group *group, const struct node_call *call)
     }
 }
 
-/* Called when the question of ask_leader was answered, or has failed. Frees the question. */
+/* ask_leader has asked the slot's leader whether this replica may be removed. This callback runs when the answer has
+ * arrived or the call has failed. It acts on the result, and frees the question. */
 static void on_question_done(struct node_call *call, void *arg)
 {
     struct question *question = arg;
@@ -277,8 +278,9 @@ static bool is_idle(const struct group *group)
     return is_log_idle && !is_applying && !has_install;
 }
 
-/* Called when the removal of the replica is written, or has failed with `err` and `text`. Creates the slot's Raft
- * core again from the store. An error stops the node. */
+/* Called when the replica's data has been removed from the store, or the removal has failed with `err` and `text`. The
+ * node keeps a Raft core even for a slot that has moved away, since the slot may return. This function recreates the
+ * core from the store, so that it matches the now empty log. Any error stops the node. */
 static void on_removed(struct group *group, enum err err, const char *text)
 {
     struct node *node = group->node;
