@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keeps the latest changes of each slot in a ring buffer, in which a new change replaces the oldest. The changes are
- * also linked in chains by the hash of their channel, so that recent_forget need not read the whole ring.
+ * Remembers in memory which channels the latest log entries have changed, so that a reader of new messages and deletes
+ * knows which rows to read from the store.
+ *
+ * Each slot has a ring buffer, in which a new change replaces the oldest. The changes are also linked in chains by the
+ * hash of their channel, so that recent_forget finds a channel's changes without reading the whole ring.
  *
  * Terms:
  * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
@@ -164,12 +167,12 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
     uint64_t hash = channel_hash(channel);
     struct change_ring *ring = lock_ring(recent, slot);
 
-    /* Forgetting is itself a change that readers must see. Like a delete, it is recorded without messages. */
+    /* Record the removal of the channel as a change. The loop below erases the name from this change too. */
     add_change(recent, ring, (struct recent_change){.index = index, .channel = channel});
 
-    /* All changes of the channel are in one hash chain. Walk it from the change just added to ever older ones. The ring
-     * holds the changes with the numbers first to end - 1, and a link is such a number plus 1. So the walk stops at the
-     * link 0 (none), or at a link to a change that has left the ring. */
+    /* Walk the channel's hash chain, from the change just added to the oldest. Changes are numbered as they are added,
+     * and the ring still holds those from `first` to `end` - 1. A link is a change's number plus 1, so that 0 can end
+     * the chain. The walk also stops at a change that has left the ring. */
     for (uint64_t link = ring->end; link > ring->first;) {
         struct recent_change *change = change_at(recent, ring, link - 1);
         if (change->hash == hash && channel_is_equal(change->channel, channel))

@@ -32,8 +32,8 @@ void recent_reset(struct recent *recent, uint32_t slot, uint64_t applied_index);
 /* Records a new message. Its slot and log index are part of message_id. */
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq);
 void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);
-/* Records that the entry at the log index `index` has forgotten the channel. Erases the channel's name from all its
- * recorded changes, including this new one. The changes keep the channel's hash. */
+/* Call it when the log entry at `index` forgets a channel, whose name must then leave the memory. Records that change,
+ * and erases the name from all recorded changes of the channel. */
 void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);
 /* Records that all changes of the entries up to `index` were added. Call it after each entry. */
 void recent_end_entry(struct recent *recent, uint32_t slot, uint64_t index);

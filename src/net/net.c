@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements net.h: starts and stops the module, keeps the list of peers in line with the members, queues outgoing
- * packets and frames, and reports the status. peer.c manages the connections of each peer.
+/* The entry points of the network between the nodes of a cluster (net.h). This file starts and stops the network, keeps
+ * a record of each other node, queues outgoing data, and reports the status. peer.c manages the connections to each
+ * node.
  *
  * Terms: A member is a node in the cluster's member table, and a peer is this module's record of another node. A
  * newer peer has connected although the table lacks it; it may bring a newer table. A link is one TCP connection,

@@ -13,7 +13,8 @@
 struct ssl_st;
 struct net_tls;
 
-/* Reads the files, and checks that the certificate is valid and belongs to this node. Its expiry is only logged.
+/* Loads the TLS files, and checks that the certificate is valid and belongs to this node. As an exception, an expired
+ * certificate is accepted with a logged error, because the node can still serve clients.
  * Errors: ERR_BAD_CONFIG         a file is invalid
  *         ERR_NOT_FOUND, ERR_IO  a file cannot be read */
 MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *node_name,

@@ -374,9 +374,10 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
  * this moves `next` back. packet->hint is the last entry of the peer's log that may still match the leader's. */
 static void handle_refusal(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
-    /* The peer may have acknowledged the entry that it now lacks, and restarted since. Then its disk has lost data, and
-     * it no longer counts towards a majority (R19). Keep the last acknowledged index in forgot_to, to tell the peer
-     * what it has lost. None of its entries counts as acknowledged any more. */
+    /* Detect a peer whose disk has lost data: the peer has acknowledged an entry, has restarted, and now lacks that
+     * entry. Only the answer to the latest probe counts, because other refusals may be outdated. Such a peer no longer
+     * counts towards a majority (R19), and its acknowledgements are void. forgot_to keeps the last acknowledged index,
+     * so that the leader can tell the peer what it has lost. */
     bool answers_probe = p->state == RAFT_PROBE && packet->pos.index == p->next - 1;
     bool was_acknowledged = packet->pos.index <= p->match && p->match > 0;
     bool has_restarted = p->boot > p->match_boot;

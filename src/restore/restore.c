@@ -259,8 +259,9 @@ static enum err choose_replica(struct restore *restore, struct why *why)
             continue;
         }
 
-        /* There is a gap between this replica's rows and its log. The rows remain a candidate, but the writes in the
-         * log cannot be used. */
+        /* The replica's log does not continue its rows: for example, the rows are at index 100, and the log begins at
+         * 150. The rows can still be restored, but the log cannot be applied. Note where the log ends, so that the slot
+         * is reported as outdated unless another source gets as far. */
         if (replica->unusable_end.index > 0) {
             warn_of_damaged_slot(restore, source, "lacks its last writes",
                                  "its disk has lost rows that its Raft log no longer has");
@@ -448,7 +449,7 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
                                   const struct restore_target *target, struct why *why)
 {
     const struct raft_config alone = {.voters_count = 1, .voters = {target->node_id}};
-    const struct members no_members = {0}; /* only a cluster that began without data lists its first members */
+    const struct members no_members = {0}; /* the identity rows of a restore list no founding members */
     struct buf config = BUF_INIT, new_identity = BUF_INIT, old_identity = BUF_INIT;
     struct store_batch *batch = store_batch_new(store);
 
@@ -471,7 +472,7 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
-        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has added this gap to keep ids unique */
+        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has skipped this many log indexes */
         store_reset_log(batch, slot, applied.index, applied.term);
         store_put_hard_state(batch, slot, &(struct raftlog_state){.term = applied.term, .commit = applied.index});
         store_put_config(batch, slot, applied.index, applied.term, buf_bytes(&config));

@@ -427,8 +427,9 @@ static enum err catch_up_promise_file(struct store *store, const struct store_op
     raftlog_get_places(store->log, &places);
     struct promise_cover cover = {.boot_id = options->boot_id, .place = places.synced};
 
-    /* With accept_short_log, the store opens even if a slot's Raft log has lost entries that were promised. was_behind
-     * records such a loss, so that the next start does not take it for a new one (detect_hidden_loss). */
+    /* With accept_short_log, the store opens even if a slot's Raft log lacks entries that were promised. Record in the
+     * cover whether that is so now. Otherwise a start after a later power cut would blame the missing entries on that
+     * power cut, and needlessly mark all slots as suspect (detect_hidden_loss). */
     if (options->accept_short_log)
         err = detect_slot_behind(store, &cover.was_behind, why);
     if (err == OK)
@@ -723,8 +724,8 @@ static enum err record_start(struct store *store, const struct store_options *op
 {
     enum err err = OK;
 
-    /* The mark makes a slot wait for a copy from another node. So it is set only with accept_short_log, which means
-     * that other nodes have the data too. */
+    /* If acknowledged data may be lost, mark the slots as suspect, which makes them wait for the data from another
+     * node. accept_short_log says that such nodes exist. Without them, a marked slot would wait forever. */
     if (options->accept_short_log && store->is_suspect)
         err = mark_all_slots_suspect(store, why);
 
@@ -736,8 +737,8 @@ static enum err record_start(struct store *store, const struct store_options *op
             err = promise_open(store->engine, &store->identity, &store->promise, why);
     }
 
-    /* Delete the files that the Raft log does not use, such as damaged ones. They were kept until now because a repair
-     * might have needed them if a check had failed. */
+    /* Delete the files that the Raft log does not use, such as damaged ones. This is safe only now: if the start had
+     * failed a check, a repair might have needed them. */
     if (err == OK)
         err = raftlog_delete_stray_files(store->log, why);
     if (err != OK)

@@ -149,7 +149,7 @@ void users_clear_caches(struct msg *msg)
 
 void users_trim_cache(struct msg *msg)
 {
-    msg->handled_head = NULL; /* this entry has handled no (channel, user) pair yet */
+    msg->handled_head = NULL; /* a new entry begins: forget which channel and user were handled last */
 
     /* A read of the store would miss a user row that is still in the open batch, so known_users must keep it. */
     bool batch_has_user_rows = msg->users_written_batch_no == msg->batch_no;
@@ -291,6 +291,7 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
 void user_update_row(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
                      uint64_t index)
 {
+    /* A message without a sender needs no row. Consecutive messages of one user in one channel need only one update. */
     if (from_uid.len == 0 || was_just_handled(msg, head, from_uid))
         return;
     set_just_handled(msg, head, from_uid);
@@ -302,14 +303,14 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         /* The usual case: the filter says that the row exists and is not idle, and no job will remove it. */
         if (job_begin_index == 0 && filter_has(msg, hash))
             return;
-        /* For an existing channel, user_look_up has either found the pair in the filter or made it known. So this
-         * channel is new, and has no user rows yet. */
+        /* user_look_up has cached nothing, which happens only for a new channel. A new channel has no user rows, so
+         * cache the row as not existing yet. */
         known = add_known(msg, hash);
     }
 
-    /* Write the row in three cases: it does not exist, it is idle, or it is older than the user's running job. That job
-     * removes such older rows when it ends, but does not delete this new message. Without a row, later jobs could not
-     * find the message. A *lasting* row is one that no running job will remove. */
+    /* Write the row if it is missing or idle, or if a running job would remove it. When a job ends, it removes its
+     * users' rows that are older than the job. But this new message survives the job, and later jobs need the row to
+     * find the message. */
     bool has_lasting_row = known->exists && known->row.log_index >= job_begin_index;
     if (has_lasting_row && !known->row.is_idle)
         return;
@@ -325,8 +326,8 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;
 
-    /* A new row, or one that the job would remove, gets this entry's log index. A row that was merely idle keeps its
-     * own: the row's id (user_row_id) is derived from it, and ended jobs may have stored that id. */
+    /* Give the row this entry's log index, which makes it newer than any running job. If the row was merely idle, its
+     * log index must not change: ended jobs refer to rows by an id that contains the log index (user_row_id). */
     if (!has_lasting_row)
         known->row.log_index = index;
     if (known->row.is_idle) {

@@ -663,8 +663,8 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
         writer->at.number = 0;
         writer->at.key_len = 0;
 
-        /* The rows of SECTION_USERS include all jobs. A differential backup skips them, because it has sent the jobs
-         * that it needs in SECTION_JOBS. */
+        /* SECTION_USERS reads a part of the store that has the rows of jobs before the rows of users. A differential
+         * backup has already sent the jobs that it needs, in SECTION_JOBS, so it begins at the users. */
         if (backup->section == SECTION_USERS && backup->since != 0)
             skip_to_user_rows(backup);
     }

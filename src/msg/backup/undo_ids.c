@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Turns the ids of an undo into the delete records and jobs of one slot, and removes them at the end.
+/* An operator can take deletes back during a restore, by giving the ids of deletes or of delete jobs (--undo). This
+ * file finds the delete records and jobs that these ids mean in one slot, and checks that they can be undone.
  *
- * A record is undone if the operator has named it, another part of its request, or its job. An erasure is final, and
- * an edit cannot be taken back, so both are refused. So is a part of a job without the job: the job would stay done,
- * and get a certificate of erasure that is not true.
+ * One delete request can have several records. Naming one of them undoes all, and naming a job undoes all records of
+ * the job. Erasures and edits cannot be undone. Nor can a single record of a job: the job would still count as done,
+ * and get a certificate of erasure although some of its messages are back.
  *
- * The undone records and jobs do not reach the new cluster. They would prove deletes that no longer hold, and a job
- * would run again.
+ * At the end, this file removes the undone records and jobs from the restored store. Otherwise the records would prove
+ * deletes that no longer hold, and a job would run again.
  *
  * Terms: An undo is a restore that takes back deletes. It reads sources (backups or data directories), of which the
  * newest, the decider, says what exists. "Named" means that the operator has given its id. A record is an item of
@@ -244,8 +245,9 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     struct undo *undo = merge->undo;
     assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows */
 
-    /* The survey is repeated when a later source adds older records. Count the surveys, so that cached lists of jobs
-     * can be recognized as stale. Also note the log index back to which this one sees the whole delete log. */
+    /* A restore reads its sources from newest to oldest, and repeats this search when a source has added older records.
+     * Record this search, and above which log index the delete log was complete at that time. undo_end_source
+     * uses both to decide whether to search again. */
     undo->survey_count++;
     undo->complete_after_at_survey = merge->complete_after;
     if (undo->named_indexes.count == 0 && undo->wanted->jobs_count == 0)

@@ -117,8 +117,8 @@ struct undo {
 };
 
 /* ---- undo_ids.c ------------------------------------------------------------------------------------ */
-/* A "survey": searches the delete log of the new store, as far as the sources have supplied it, for the undone records.
- * Adds them to undo->undone_indexes, and their channels to undo->channels.
+/* Searches the delete records that have been restored so far for those that the operator wants undone. Adds their log
+ * indexes to undo->undone_indexes, and their channels to undo->channels.
  * Errors: ERR_CONFLICT  the operator has named a delete or job that cannot be undone */
 MUST_USE enum err undo_survey(struct msg_merge *merge, struct why *why);
 /* Removes the undone records and jobs. Errors: ERR_NOT_FOUND  one that was named is not there */

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The sending side of an install: reads the rows from one snapshot.
+ * Reads a slot's rows on the leader, to send them to a replica that cannot catch up from the Raft log. This transfer is
+ * called an install. All rows come from one snapshot of the store, and are sent in chunks.
  *
- * A chunk depends only on the snapshot, the kind, the base and the cursor. Requesting it again gives the same chunk, so
- * a broken link costs only the chunks that were in transit. The cursor also has the number of rows sent so far, which
- * the END frame repeats.
+ * Within an install, the same cursor always gives the same chunk. So after a broken connection, only the chunks that
+ * were in transit are sent again. The cursor also counts the rows sent so far, and the install's last frame (END)
+ * reports that count.
  *
  * A full install sends the values of the slot, then messages, channels, deleted ranges, delete records, dedup rows and
  * user rows, each in key order and as they are stored. Reading a row checks its CRC. Iterators are closed at the end of
@@ -261,9 +262,8 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
         return OK;
     }
 
-    /* The next seq is not deleted, so look it up directly. If it does not exist, all messages of this channel have been
-     * sent. Any other result means that the iterator has failed at a message that may be needed. That counts as
-     * damage even if this lookup succeeds. */
+    /* The next seq is not deleted, so look its message up directly. If there is none, the whole channel has been sent.
+     * If the message exists or cannot be read, fail: the iterator cannot deliver it, and it must not be skipped. */
     err =
         store_get_message(source->store, source->snapshot, source->slot, channel, cursor_seq + 1, &source->value, &row);
     if (err == ERR_NOT_FOUND)

@@ -243,8 +243,9 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
-/* Fills source->changes for a channel: the seq at which its new messages begin, and the first window of its new
- * deletes. A channel can span several chunks, so source->changes may describe it already. Then this does nothing. */
+/* Finds what has changed in a channel since the base, and caches it in source->changes: the seq of the first new
+ * message, and the start seqs of the new deletes (at most CHANGES_WINDOW of them). Does nothing if the cache already
+ * describes this channel, as when the channel spans several chunks. */
 static enum err load_changes(struct msg_source *source, struct channel channel, const struct row_channel *row,
                              struct why *why)
 {
@@ -264,7 +265,7 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
         source_find_first_new(source, rows_of(source, channel, row), source->base, /* last_seq */ MSG_SEQ_MAX,
                               &changes->first_new_seq, &changes->last_old_seq, why);
 
-    /* Each delete writes the channel row. If that is not above the base, the receiver has all deleted ranges. */
+    /* Each delete writes the channel row. So there can be new deletes only if that row was written after the base. */
     if (err == OK && row->log_index > source->base)
         err = load_window(source, rows_of(source, channel, row), /* after */ 0, why);
     if (err != OK)

@@ -612,9 +612,9 @@ static void receive_question(struct group *group, node_id from, const struct wir
 {
     struct comparison *comparison = comparison_of(group);
 
-    /* A quarantined replica normally says so in its answer, and the leader then sends it a full install. But no install
-     * repairs a damaged RocksDB file, so a node with such a file would get installs without pause. It therefore hides a
-     * new quarantine for a while after each install. */
+    /* A quarantined replica normally says so in its answer, and the leader then sends it a full install. But an install
+     * does not repair a damaged RocksDB file. A node with such a file would be quarantined again, and get one install
+     * after another. So for a while after each install, that node does not tell the leader of a quarantine. */
     bool hides_quarantine = group->is_diverged && group->node->has_damaged_table &&
                             group->node->now_ms < checks_of(group)->hide_quarantine_until_ms;
 
@@ -625,8 +625,9 @@ static void receive_question(struct group *group, node_id from, const struct wir
     }
 
     if (atomic_load(&group->is_diverged)) {
-        /* Tell the leader that this replica is quarantined. The sign for that is the leader's digest with all bits
-         * inverted. The real digest could look right, because damage on the disk does not change it. */
+        /* Tell the leader that this replica is quarantined. The agreed sign is the leader's digest with all bits
+         * inverted. The replica's own digest could look right: it is computed as rows are written, so it does not show
+         * later damage on the disk. */
         struct row_applied quarantine_sign = {.digest = inverse_of(question->digest)};
         send_answer(group, from, question, &quarantine_sign);
         return;

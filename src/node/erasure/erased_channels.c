@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the channels that the erasures of a slot cover, so that their purge can skip all other channels.
+/* When a client asks for an erasure, the node must purge the deleted bytes from its files at once. This file finds the
+ * channels that a slot's erasures affect (cover), so that the purge can skip all other channels.
  *
- * - A delete or an edit with `erase` covers its channel. Its record names it.
+ * - A delete or an edit with `erase` covers its channel. Its record in the delete log names the channel.
  * - A job by user covers the channels in which its users had written, even if it has found no message there.
  * - Any other job covers the channels that it selects.
  *
@@ -135,8 +136,8 @@ static void add_channels_of_job(struct channel_search *search, const struct row_
     }
 }
 
-/* Called for each job that store_visit_jobs finds. Adds the job's channels to the search if the job has ended within
- * the log indexes that are being purged, and concerns erasures. Returns false to stop if the search has failed. */
+/* Callback of store_visit_jobs. Adds a job's channels to the search if this purge must include them. Returns false,
+ * which stops the visit, if the search has failed. */
 static bool visit_job(void *arg, const struct job_entry *entry)
 {
     struct channel_search *search = arg;
@@ -148,9 +149,11 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     if (!search->is_ok)
         return false;
 
-    /* A job concerns erasures if it is one, or if it has deleted all messages of a user. In the second case it has also
-     * removed the user rows. A later erasure of the user could then not find the channels whose files still have the
-     * user's bytes. So these channels are purged now. */
+    /* The job must have ended within the log indexes that are being purged. job_concerns_erasures then accepts:
+     * - A job with `erase`.
+     * - A job without `erase` that has deleted all messages of a user, and so has removed the user rows. If that user
+     *   is erased later, no row says which channels still have the user's bytes on disk. So purge those channels
+     *   now. */
     bool has_ended_in_part = job.ended_index > part->before.erasures_through && job.ended_index <= part->target;
     if (has_ended_in_part && job_concerns_erasures(&job))
         add_channels_of_job(search, &job);

@@ -106,8 +106,9 @@ struct erased_channels {
     struct map *names; /* owned; for erased_channels_has */
     struct arena arena;
 };
-/* Sets *ret to the channels that the part's erasures cover. Returns false if they are not known for certain, or are
- * more than `max`. In either case, the caller frees *ret with erased_channels_done. */
+/* Sets *ret to the channels that must be purged for the erasures in `part`, a range of one slot's log. Returns false if
+ * the channels are not known for certain, or are more than `max`. The caller always frees *ret with
+ * erased_channels_done. */
 MUST_USE bool erased_channels_find(struct store *store, const struct purge_part *part, uint32_t max,
                                    struct erased_channels *ret);
 /* Whether the slot has kept all rows that refer to these channels and their deletes. Call it after the last read of

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The job that checks one slot or all slots (node_start_check). It sends a CHECK call to each slot's leader
- * (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot without a leader is tried up to NODE_CHECK_TRIES
- * times. At the end every slot has a result, and the result "unchecked" comes with a reason.
+/* The background job that checks whether all replicas have the same data, for one slot or all slots (node_start_check).
+ * It asks each slot's leader to do the check (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot
+ * without a leader is tried up to NODE_CHECK_TRIES times. At the end every slot has a result: "ok", "diverged", or
+ * "unchecked" with a reason.
  *
  * A node also starts this job periodically, when it leads a slot that has not been checked for check_interval_ms.
  * Each replica remembers its last check, so a change of leader skips no slot. The periodic job also includes the
@@ -288,7 +289,7 @@ static void queue_periodic(struct node *node)
     struct check_jobs *checks = node->check_jobs;
     uint64_t interval_ms = node->options.check_interval_ms;
 
-    /* At startup, and when an operator changes the option, have earliest_job_ms computed anew below (0: not set). */
+    /* At startup, and when an operator changes the interval, restart the wait for the next job. */
     if (interval_ms != checks->interval_ms) {
         checks->interval_ms = interval_ms;
         checks->earliest_job_ms = 0;
@@ -296,8 +297,8 @@ static void queue_periodic(struct node *node)
     if (interval_ms == 0) /* periodic checks are turned off */
         return;
 
-    /* Slots become due at different times. To avoid many small jobs, periodic jobs stay at least min_gap_ms apart. The
-     * same time passes before the first job, hence the name NODE_CHECK_FIRST_MS. */
+    /* Wait at least min_gap_ms before the first job, and between two jobs. Slots become due at different times, so
+     * there would otherwise be many small jobs. */
     uint64_t min_gap_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
     if (checks->earliest_job_ms == 0)
         checks->earliest_job_ms = node->now_ms + min_gap_ms;

@@ -310,9 +310,9 @@ static void propose_and_reschedule(struct group *group, const struct msg_expired
         if (!propose(group, &checked->commands[i]))
             due.due_ms = old_due_ms;
 
-    /* When the step began, the channel's item left the heap but stayed in the map. Put it back into the heap if it is
-     * due within AHEAD_MS, and otherwise free it. A channel with work left has a due time in the past; it must not
-     * count as overdue from before old_due_ms. */
+    /* Put the channel back into the heap if it is due within AHEAD_MS, and otherwise free its item. If the step has
+     * left work undone, due.due_ms can be far in the past. It is raised to old_due_ms, so that the metrics measure the
+     * delay from the time for which the channel was scheduled. */
     schedule_add(schedule, &due, /* earliest_ms */ old_due_ms, cluster_ms);
     free_item_if_unscheduled(schedule, due.channel);
 }
@@ -458,8 +458,8 @@ static bool is_backlog_deleted(const struct group *group)
     return heap_first_ms(&schedule->due) > scan_end_ms && group->applied >= group->last_at_start;
 }
 
-/* Moves up to STEP_CHANNELS channels that are due from the heap into the query of the next step. An item's key is
- * the channel's type in one byte, followed by its id. The key of its heap node is the due time. */
+/* Moves up to STEP_CHANNELS due channels from the heap into expiry->query, the input of the next step. Their items are
+ * not freed: they stay in the map schedule->items while the step runs. */
 static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
 {
     struct heap *heap = &schedule->due;
@@ -469,13 +469,14 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
 
     while (query->count < STEP_CHANNELS && heap_first_ms(heap) <= query->now_ms) {
         struct scheduled_channel *item = CONTAINER_OF(heap_peek(heap), struct scheduled_channel, node);
+        /* item->key is the channel's type in one byte, followed by its id. */
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){
             .channel = {.type = item->key[0], .id = id}, .due_ms = item->node.key, .ttl_from_ms = item->ttl_from_ms};
 
-        /* ttl_from_ms is the time from which the step searches for expired ttls. The step returns a new value for the
-         * next search, and schedule_add then stores the minimum of that value and the item's. Set the item's to the
-         * maximum, or it could never advance. */
+        /* The step looks for messages that expire at ttl_from_ms or later, and returns where the next search should
+         * begin. schedule_add stores that time only if it is below item->ttl_from_ms. So reset the field to the highest
+         * value, or every search would begin at the same old time. */
         item->ttl_from_ms = MSG_NEVER;
         remove_from_heap(schedule, item);
     }
@@ -634,7 +635,8 @@ void expiry_each_second(struct node *node)
     expiry->may_have_work = true;
 }
 
-/* For a slot that this node leads: reports to *ret how late its expiry is, and what it waits for. */
+/* For the metrics: reports how late expiry is in a slot that this node leads, and what it waits for. Each call of
+ * overdue_offer* offers one delay, and *ret keeps the longest. */
 void expiry_offer(const struct group *group, struct node_metrics *ret)
 {
     const struct schedule *schedule = schedule_of(group);
@@ -643,13 +645,15 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct expiry *expiry = node->upkeep->expiry;
     uint64_t cluster_ms = node_time_ms(node);
 
+    /* If expiry is blocked because the slot is damaged or undecided, report for how long. */
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->blocked, node->now_ms);
-    if (!time_is_trusted(node)) /* an alarm already reports this */
+
+    /* Nothing expires while the cluster time is in doubt. That problem has its own alarm. */
+    if (!time_is_trusted(node))
         return;
 
-    /* A new leader has no schedule until its first step, so no due times are known. That first step must wait for the
-     * running step, of whichever slot, because the node runs one at a time. So report how long that step has been
-     * running. */
+    /* This node has just become the slot's leader, and knows no due times until the slot's first step. The node runs
+     * one step at a time, so the slot may be waiting for another step to end. Report how long that step has run. */
     if (schedule->term != group->term) {
         if (expiry->is_step_running && leads_healthy_slot(group))
             overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)cluster_ms - (int64_t)expiry->query.now_ms,
