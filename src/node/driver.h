@@ -98,9 +98,12 @@ void node_met_relative(struct node *node, node_id peer, const struct cluster_ide
 /* Returns what this node says about its cluster in a handshake. If a cluster meets one that was restored from it,
  * these *standings* decide which of the two must stop. */
 struct cluster_standing node_standing(const struct node *node);
-/* Reports that the node `from` has connected, and regards this node as a member of its cluster, `identity`. Report that
- * before passing on anything from that node, even if the handshake is refused. While a node that is not a member stays
- * connected, report it again every few seconds. Do not report probes or blank nodes. */
+/* Tells this node that the node `from` has connected, and claims that both belong to the cluster `identity`. This node
+ * may learn from the claim that its own data directory is old, or was lost.
+ *
+ * The network code must call this before it delivers anything from `from`, and even if it refuses the handshake. While
+ * a non-member stays connected, repeat the call every few seconds, because the claim expires. Do not call this for a
+ * node that has no cluster yet, or that only asks who is there (a probe). */
 void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity);
 /* Returns whether the stored member table has more than one node, or `otherwise` if the store has no readable table. */
 bool node_has_peers(struct store *store, bool otherwise);

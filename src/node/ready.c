@@ -148,9 +148,10 @@ static void add_writes(struct group *group, const struct raft_update *update)
         ticket->slot = group->slot;
         ticket->seq = update->seq;
 
-        /* The ticket also carries this slot's row of the promise file: the term, the vote, and the last log entry that
-         * this node acknowledges (update->promised). That entry normally only moves forward. It may move back if a
-         * truncation or an install has rewritten the log. */
+        /* The ticket also carries what to record in the promise file: the term, the vote, and the last log entry that
+         * this node acknowledges. A truncation or an install can remove an entry that the file already records.
+         * is_rewritten warns the disk thread of that, so that a restart does not mistake the removal for a lost
+         * write. */
         ticket->is_rewritten = update->truncate_from != 0 || (update->flags & RAFT_UPDATE_INSTALLED) != 0;
         ticket->promise = (struct promise_row){.term = group->term,
                                                .vote = group->vote,
@@ -511,8 +512,8 @@ void ready_run(struct node *node)
         if (disk_job_is_full(node) || is_out_of_time)
             break;
 
-        /* Move the group to `later` before carrying out its updates. An update may call group_mark_dirty, which would
-         * put a group that is in no list back into node->dirty. */
+        /* An update may call group_mark_dirty, which appends the group to node->dirty unless the group is already in a
+         * list. So move the group to `later` first. Otherwise this loop could take it again in the same turn. */
         struct group *group = CONTAINER_OF(item, struct group, dirty);
         list_remove(item);
         list_append(&later, item);

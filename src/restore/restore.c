@@ -510,9 +510,10 @@ static bool deletes_any_of(const struct command *command, struct range seqs)
     return false;
 }
 
-/* Sets `expires` in the report for each channel in which retention (the limits on the age, number and size of messages)
- * would at once delete messages that the undo has brought back. It only computes the DELETE commands that retention
- * would make now, and applies none. */
+/* An undo has brought deleted messages back to the channels in report->returned_to. If these messages exceed a
+ * channel's limits on age, number or size, the restored node will delete them again when it starts. This function sets
+ * `expires` for each such channel, so that the operator can be warned. It only computes the deletes that the limits
+ * would cause, and applies none. */
 static enum err mark_expiring_channels(const struct fill *fill, struct why *why)
 {
     struct restore_report *report = fill->report;

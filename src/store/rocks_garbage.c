@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out what a purge has yet to remove from the tables, by reading them.
+/* Searches RocksDB's data files for deleted data, so that a purge knows which keys it still has to compact. RocksDB
+ * keeps the bytes of a deleted row until a compaction rewrites the file.
  *
  * *Garbage* is data that is still in a table, but that reads had stopped returning when the purge began: removed rows,
- * old versions of replaced rows, and tombstones. A tombstone counts because its key can contain a name. Later writes
- * are hidden by the purge's snapshot, so they add no garbage. Keys that have no garbage therefore stay so, and the
- * steps of a search need not see the same tables.
+ * old versions of replaced rows, and tombstones. A tombstone counts because its key can contain a name. The search
+ * reads from a snapshot taken when the purge began, so later writes add no garbage. Keys that were found free of
+ * garbage therefore need no second search, even if the tables change.
  *
- * A later range tombstone can still get a copy of a removed key. RocksDB cuts the tombstone where a table ends and
- * where another range tombstone begins or ends, and the pieces keep that key as a bound. So the search also reports
- * every later range tombstone that can span names, whether it was cut or not.
+ * The search also reports some range tombstones that were written later, because RocksDB can copy a removed key into
+ * them. collect_range_tombstone has an example.
  *
  * Terms:
  * - A *purge* removes the bytes of deleted rows from the files.
@@ -54,14 +54,15 @@ static bool family_can_span_names(struct bytes start)
     return start.len > 0 && (start.data[0] == STORE_DEDUP || start.data[0] == STORE_USERS);
 }
 
-/* Called for each range tombstone [start, end) of a table. If the purge must get rid of the tombstone, this adds its
- * keys to search->found, so that the purge compacts them. There are two cases:
+/* Called for each range tombstone [start, end) of a table. If the purge must remove the tombstone, adds its range to
+ * search->found, so that the purge compacts that range. There are two cases:
  *
- * A tombstone that was written before the purge's snapshot is garbage. Its keys go to found->keys.
+ * A tombstone from before the purge's snapshot is garbage. Its range goes to found->keys.
  *
- * A later tombstone is not garbage, but it may have picked up a name that must be purged. For example, RocksDB may cut
- * [ann, zoe) at the removed key "bob", and then both pieces have "bob" as a bound. Its keys go to
- * found->later_tombstones. A later tombstone within a single channel cannot pick up another name, and is ignored. */
+ * A later tombstone can contain a deleted name, because RocksDB splits range tombstones, for example where a table
+ * ends. If [ann, zoe) is split at the deleted key "bob", the pieces [ann, bob) and [bob, zoe) keep "bob" on disk. So
+ * the range goes to found->later_tombstones, whether it was split or not. A later tombstone within a single channel is
+ * ignored, because all keys in its range have the same name. */
 static void collect_range_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
 {
     struct garbage_search *search = arg;
@@ -194,9 +195,9 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     rocksdb_readoptions_t *options = rocks_scan_options_new(search->purge->snapshot);
     rocksdb_readoptions_set_fill_cache(options, 0);
 
-    /* The counters miss the keys under a range tombstone, so read as if there were no range tombstones. The rows under
-     * them then look like live rows. That is safe: find_range_tombstones reports each tombstone itself, and RocksDB
-     * drops it only after its rows. */
+    /* The counters miss the keys that a range tombstone covers, so read as if there were no range tombstones. Rows that
+     * such a tombstone has removed then look alive, and are not reported here. They are purged anyway: RocksDB keeps
+     * the tombstone as long as these rows exist, and find_range_tombstones reports its range. */
     rocksdb_readoptions_set_ignore_range_deletions(options, 1);
     rocksdb_readoptions_set_iterate_lower_bound(options, (const char *)range->start.data, range->start.len);
     rocksdb_readoptions_set_iterate_upper_bound(options, (const char *)range->end.data, range->end.len);
@@ -217,7 +218,7 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     if (error == NULL)
         return OK;
 
-    /* Save only the text here. The next call frees it, and chooses the code to return. */
+    /* Copy the error's text to `why` first, because rocks_convert_read_error frees `error`. */
     (void)why_set(why, ERR_DISK_FAILED, "%s", error);
     return rocks_convert_read_error(search->rocks, error);
 }

@@ -501,7 +501,8 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
 {
     struct download download = {.ctl = ctl, .base_manifest = base, .began_ms = clock_mono_ms()};
     download.identity = jtree_get_text(cluster, "cluster_id", "");
-    download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1); /* a divisor, so never 0 */
+    /* At least 1, because the progress bar divides by it. */
+    download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1);
 
     /* A differential backup must be of the same cluster as its base. */
     if (base != NULL && strcmp(jtree_get_text(base, "cluster_id", ""), download.identity) != 0)
@@ -513,6 +514,8 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     download.reader = backup_reader_new();
     download.state = backup_reader_state(download.reader);
 
+    /* Download the backup, and then tell the cluster that it was saved. That is certain only for a regular file: the
+     * program that reads a pipe can still fail. */
     int code = fetch_and_write(&download);
     if (code == CTL_OK)
         record_if_in_regular_file(&download);

@@ -384,8 +384,9 @@ static enum msg_query_kind query_kind_of(const struct page_state *state)
     return state->has_client_msg_no ? MSG_QUERY_CLIENT_MSG_NO : MSG_QUERY_PAGE;
 }
 
-/* Adds the query for the page to the request; it does not start the read. The query is of one of three kinds: a list of
- * seqs, a search, or a range. The fields for the first two are always set, and ignored where they do not apply. */
+/* Translates the client's parameters (`state`) into a query, and adds the query to the request. The caller then starts
+ * the read. The query asks for a list of seqs, searches for a client_msg_no, or asks for a range of messages. Each kind
+ * of query ignores the fields that it does not need. */
 static void add_page_query(struct request *req, const struct page_state *state)
 {
     struct msg_query *query = request_ask(req, query_kind_of(state));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends a command to every slot, to a group of slots at a time, and reports partial failure (slot_commands.h). Each
- * slot gets its own copy of the command. So the size of a group is limited, and counts as memory of the request.
+/* Lets an HTTP request make the same change in every slot, and tells the client if only some slots have made it. Each
+ * slot needs its own copy of the command. To limit the memory for these copies, the command is sent to one group of
+ * slots at a time.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A command is one change to a slot, which goes
  * through the slot's Raft log. A call (struct node_call) is an asynchronous operation that the node carries out for
@@ -116,13 +117,13 @@ static void send_to_pending(struct request *req)
     request_wait_calls(req, state->calls, state->pending_count, group_done);
 }
 
-/* Sends the command to the next group of slots. If no slot is left, gives req->state back to the caller of
- * slot_commands_send, and runs its handler. */
+/* Sends the command to the next group of slots. If all slots are done, continues the request with on_done, the callback
+ * that was passed to slot_commands_send. */
 static void send_group(struct request *req)
 {
     struct slot_commands *state = req->state;
     if (state->next_slot == state->slots_count) {
-        req->state = state->caller_state;
+        req->state = state->caller_state; /* on_done expects the value from before slot_commands_send */
         state->on_done(req);
         return;
     }

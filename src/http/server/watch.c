@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Wakes waiting readers (tails, `channels:sync`, the feed) when their data changes.
+/* Keeps track of the HTTP requests that wait for new data, and wakes them when their data changes.
  *
  * A reader waits for topics: a channel, or any entry of a slot. When the node has applied entries, its thread looks
  * up their channels here, and wakes the event loop only if a reader waits for one of them. So idle readers add only
@@ -221,7 +221,8 @@ void watch_add(struct watch *watch, struct exchange *ex)
         watch_mark_due(watch, ex);
 }
 
-/* Undoes watch_add, and calls on_due. */
+/* Ends the wait of the reader `ex`: removes the reader from its topics, from the lists of the watch and from the heap
+ * of deadlines. Then calls on_due, which lets the request continue. */
 static void end_wait(struct watch *watch, struct exchange *ex, void (*on_due)(struct exchange *ex))
 {
     mutex_lock(&watch->lock);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that send, read and delete messages for the clients of WuKongIM, a chat server. Intended differences
- * from WuKongIM: a send is answered after its commit, `more` is set only if there are more messages, and every read
- * is linearizable, so it sees every write that was acknowledged before.
+/* Imitates the HTTP routes with which WuKongIM, another chat server, sends, reads and deletes messages, so that its
+ * clients can use Lethe. Three differences are intended: a send is answered only after its commit, a page has the flag
+ * `more` only if more messages exist, and a read sees every write that was acknowledged before.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
  * A sync is WuKongIM's request for a page of messages. The preview of a delete is a read that finds the ranges which
@@ -217,7 +217,8 @@ static void reply_after_sync_read(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    /* If the client's bounds enclose no seq, no page was requested, and `answer` stays an empty page. */
+    /* If the client's range is empty, such as from seq 5 to before seq 5, the read has fetched no messages, only the
+     * log index for the header below. `answer` then stays an empty page. */
     enum err err = state->has_empty_range ? OK : request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -394,16 +395,16 @@ static void continue_after_preview(struct request *req)
         return;
     }
 
-    /* A forgotten channel has nothing to delete now, but an undo could bring its messages back. Only for such a
-     * channel, the preview sets `demand`: the seqs that the client wants deleted. Send a delete without ranges, which
-     * just records the demand, so that an undo leaves these seqs deleted. */
+    /* preview.demand is set only if the whole channel was removed earlier (forgotten). It holds the seqs that the
+     * client wants deleted. Those messages are gone, but an operator could still bring them back from a backup. To
+     * prevent that, send a delete that removes nothing and only records these seqs. */
     if (preview.demand.last_seq != 0) {
         state->deletion.origin.demand = preview.demand;
         delete_parts_send(req, &state->deletion, reply_after_forgotten);
         return;
     }
-    /* Reply at once if the delete would write no delete record, or has no range to delete. That happens, for example,
-     * if the whole range is after the last message. */
+    /* The preview has found nothing to delete, for example because the whole range is after the last message. (`logged`
+     * says whether the delete would be recorded.) */
     if (!preview.logged || preview.ranges_count == 0) {
         reply_deleted(req, /* count */ 0, state->range.start, state->range.end);
         return;

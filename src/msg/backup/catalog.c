@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Checks the rows of one slot of a source, and keeps in memory which messages exist.
+/* Checks that the rows of one slot (shard) in a backup or a data directory agree with each other, and keeps in memory
+ * which messages exist.
  *
- * The number and the hash of a channel's messages follow from its catalog alone. The channel row has the running totals
- * of all messages as they were first stored. Each deleted range has those of its messages, and each edit has the
- * difference that it made (struct row_edit).
+ * The number and the hash of a channel's messages can be computed without reading the messages. Start with the totals
+ * in the channel's row, which cover all messages as they were first stored. Subtract the totals of each deleted range,
+ * and add the difference that each edit has made (struct row_edit).
  *
  * Terms: A source is a backup or a data directory that a restore reads. Its catalog is the rows that come before its
  * messages: channels, deleted ranges, edits and more. The running totals at a seq are the size and the sum of the
@@ -114,8 +114,9 @@ static bool record_deleted_range(struct msg_catalog *catalog, const struct store
 {
     const struct row_deleted *range = &row->deleted;
 
-    /* The last seq of a forgotten (removed) channel is kept as a deleted range under a pseudonym, a hash of its
-     * name. A pseudonym has no channel row. */
+    /* A channel that was removed completely leaves one deleted range behind, so that a new channel of the same name
+     * does not reuse its seqs. That range is stored under a hash of the name (a pseudonym). It is valid, although the
+     * catalog has no channel to add it to. */
     if (channel_is_pseudonym(row->channel))
         return true;
 
@@ -237,7 +238,8 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
             return why_set(why, ERR_CORRUPT, "a row of slot %u is out of order", slot);
 
         /* Messages come last. So at the first message, all channels, deleted ranges and edits are known, and can be
-         * checked against each other. An edit row comes earlier, in STORE_INDEXES, but is decoded like a message. */
+         * checked against each other. The family alone does not identify a message: a decoded edit has STORE_MESSAGES
+         * too. */
         bool is_message = row.decoded.family == STORE_MESSAGES && !row.is_edit;
         if (is_message && !catalog->is_complete) {
             err = check_channels(catalog, why);

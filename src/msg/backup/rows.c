@@ -49,7 +49,8 @@ void ranges_subtract(struct ranges *ranges, const struct ranges *other)
     struct ranges rest = {0};
     size_t other_at = 0;
     for (size_t i = 0; i < ranges->count; i++) {
-        /* Cut out the ranges of `other` that end before this one does. */
+        /* Walk through the ranges of `other` that end before range.end. Keep the values before each such cut, and move
+         * range.start past the cut. */
         struct range range = ranges->items[i];
         while (other_at < other->count && other->items[other_at].end < range.end) {
             struct range cut = other->items[other_at++];
@@ -58,8 +59,8 @@ void ranges_subtract(struct ranges *ranges, const struct ranges *other)
             range.start = MAX(range.start, cut.end + 1);
         }
 
-        /* The next range of `other` may cover the end of this one. other_at stays at it, because it may cover later
-         * ranges too. */
+        /* The next range of `other`, if any, reaches at least to range.end, so keep only the values before its start.
+         * Do not advance other_at: the same range may also overlap ranges->items[i + 1]. */
         if (other_at == other->count)
             ranges_add(&rest, range.start, range.end);
         else if (other->items[other_at].start > range.start)

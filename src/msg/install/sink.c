@@ -182,8 +182,8 @@ static enum err add_full_row(struct msg_sink *sink, const struct store_row *row,
     case STORE_MESSAGES:
         sink_digest_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
 
-        /* The source sends no index rows, so the sink derives them: for an edited message, and for one with a time to
-         * live. store_put_ttl does nothing for other messages. */
+        /* The store has an index of edited messages, and an index of messages with a time to live. The source does not
+         * send these indexes, so rebuild them here. store_put_ttl ignores a message without a time to live. */
         if (row->message.edit.log_index != 0)
             store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
         store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);

@@ -56,8 +56,8 @@ static void argument_fields(struct codec *codec, struct node_call *call)
     }
 }
 
-/* Encodes or decodes a whole request: the kind of the call, its arguments, and its body. Only MEMBER, ANNOUNCE and JOB
- * calls have a body. They keep it in call->command, already encoded. */
+/* Encodes or decodes a whole request: the kind of the call, its arguments, and call->command. In an admin call,
+ * `command` is an optional block of further data, which is already encoded. */
 static void request_fields(struct codec *codec, struct node_call *call)
 {
     uint8_t kind = (uint8_t)call->kind;
@@ -69,6 +69,7 @@ static void request_fields(struct codec *codec, struct node_call *call)
         call->kind = (enum node_call_kind)kind;
     argument_fields(codec, call);
 
+    /* A call to all replicas of a slot is split into one call for each replica. These calls have is_part set. */
     codec_bool(codec, &call->priv.is_part);
     codec_bool(codec, &has_command);
     codec_block(codec, &command, SIZE_MAX);
@@ -148,17 +149,20 @@ static void item_fields(struct codec *codec, struct node_admin_item *item)
  * use. */
 static void admin_fields(struct codec *codec, struct node_admin *admin)
 {
-    /* The fields through held_by are the result of COLLECT, which removes old records of deletes. */
+    /* The result of a COLLECT call, which removes old records of deletes. The floor is the log index up to which the
+     * records are removed. held_by lists the nodes that have not applied all of the old deletes yet. */
     CODEC_NUMBERS(codec, &admin->floor_before, &admin->floor_after, &admin->removed);
 
     codec_count(codec, &admin->held_by_count, ARRAY_LEN(admin->held_by));
     for (uint32_t i = 0; i < admin->held_by_count; i++)
         codec_u64(codec, &admin->held_by[i], WIRE_NODE_ID_MAX);
 
+    /* The result of a call to all replicas of a slot: one item for each node. */
     codec_count(codec, &admin->items_count, ARRAY_LEN(admin->items));
     for (uint32_t i = 0; i < admin->items_count; i++)
         item_fields(codec, &admin->items[i]);
 
+    /* The result of a SLOT call, which asks for the state of a slot. */
     codec_bool(codec, &admin->has_slot);
     if (admin->has_slot)
         slot_fields(codec, &admin->slot);

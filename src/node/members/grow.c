@@ -304,12 +304,12 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     struct membership *membership = node->membership;
     struct growth *growth = &membership->growth;
 
-    /* Suppose that all listed nodes have lost their disks, but a member that was added later still has the data. The
-     * listed nodes would begin a new, empty cluster. Only a call from that member can warn them.
+    /* Suppose that A, B and C are listed in 'cluster.members', and D was added later. A, B and C lose their disks. They
+     * would create a new, empty cluster, although D still has data. They learn of D only when D connects.
      *
-     * So a node that is blank, or was until a moment ago, remembers a caller that it does not know. A blank node
-     * then begins no cluster (bootstrap.c). If the cluster has just begun, dispute_if_caller_is_foreign starts a
-     * dispute. */
+     * So a blank node remembers an unknown caller, and then creates no cluster (bootstrap.c). D may also connect just
+     * after the new cluster was created. So a node that has started blank remembers such a caller during its first
+     * YOUNG_MS too. dispute_if_caller_is_foreign then makes this node refuse writes. */
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     bool is_or_was_just_blank = members_is_blank(node) || has_just_started_blank;
     if (is_or_was_just_blank && !table_knows_name(&membership->table, name)) {
@@ -469,18 +469,22 @@ enum err grow_rejection(const struct node *node)
     return is_in_doubt ? ERR_STARTING : OK;
 }
 
-/* Called at each tick while an unknown member is recorded. Returns true, and logs an error, if this node's data
- * directory must be taken for an old copy, from before that member was added. Returns false if the suspicion is gone,
- * or cannot be decided yet. If a probe has found the member, and slot 0 has applied its log, the result is also stored,
- * so that this node refuses requests after a restart too. */
+/* This node believes that it is the only member, but has met another node of its cluster: the unknown member. Only this
+ * node could have added that member. So this node may be running on an old copy of its data directory, from before the
+ * addition.
+ *
+ * Called at each tick to check that suspicion. Returns true if this node must refuse all requests. Returns false if the
+ * suspicion is gone, or cannot be decided yet. */
 static bool detect_old_directory(struct node *node)
 {
     struct unknown_member *unknown_member = &node->membership->growth.unknown_member;
     char text[NODE_NOTICE_MAX_BYTES];
     table_refresh(node);
 
-    /* Forget the unknown member if it no longer proves anything: the table lists it by now, or it is known only from
-     * calls and those have stopped, or the cluster has other members, which could have added it. */
+    /* Drop the suspicion in three cases:
+     * - The table lists the member by now.
+     * - The member has stopped connecting to this node, and no probe has confirmed that it exists.
+     * - The cluster has other nodes, which could have added the member. */
     bool is_member = members_find(&node->membership->table, unknown_member->id) != NULL;
     bool has_stopped_calling = !unknown_member->is_probed && node->now_ms - unknown_member->met_ms >= CALL_VALID_MS;
     if (is_member || has_stopped_calling || !is_alone(node)) {
@@ -505,7 +509,9 @@ static bool detect_old_directory(struct node *node)
         return true;
     }
 
-    /* The log is applied, and the table still lacks the member. So the data directory is old. */
+    /* The log is applied, and the table still lacks the member. So the data directory is old. If a probe has found the
+     * member at a configured address, store the refusal, so that it outlasts a restart. If the member has only
+     * connected to this node, store nothing: anyone can connect and claim to be a member. */
     (void)snprintf(text, sizeof(text),
                    "node %u is a member of this cluster, but the data directory of this node "
                    "is from a time before that",

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Remembers when the last complete backup ended, and when the last full one did. Only the client knows that it has
- * saved all slots, so it tells any node. Each node stores the latest times that it knows, and sends them to all members
- * with its clock (cluster_time.c).
+/* Remembers when the cluster was last backed up, so that an operator can notice if backups stop. There are two times:
+ * the end of the last backup of any kind, and the end of the last full backup. Only the client knows that it has saved
+ * a whole backup, so it tells one of the nodes. Each node stores the latest times that it knows, and sends them to all
+ * other nodes (cluster_time.c).
  *
- * The time is in no Raft log. So every node has it, whichever slots it holds, and also without a majority. A restore
- * does not copy it: the new cluster needs a backup of its own. If a time is lost, the backup only seems older. The
- * store keeps the times among the values of slot 0, although they belong to the whole node.
+ * The times do not go through Raft, so they spread even while most nodes are down. If a time is lost, the backup only
+ * seems older. A restore does not copy the times: the new cluster needs a backup of its own. The store keeps them among
+ * the values of slot (shard) 0, although they belong to the whole node.
  *
  * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have
  * stopped.
