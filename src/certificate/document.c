@@ -157,10 +157,9 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
     jwrite_member_bool(out, "block", job->has_blocked); /* whether the job has barred its user from sending */
 
-    /* When a job ends, it erases the names in its conditions, because they can be personal data. "withheld" says which
-     * conditions have lost their value: "from_uid": true means that the job has selected messages by sender. The
-     * channel prefix is erased only if the job has also removed the names of its channels (forget_channels).
-     * "channel_prefix" above is then empty. */
+    /* The user names and the channel id in the conditions can be personal data, so the certificate omits them.
+     * "withheld" only says which of them the job had. For example, "from_uid": true means that it selected by sender. A
+     * job with forget_channels withholds its channel prefix too; the field "channel_prefix" above is then empty. */
     jwrite_key(out, "withheld");
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "from_uid", job->selection.withheld & SELECTION_FROM_UID);

@@ -361,9 +361,10 @@ MUST_USE enum err node_answer(struct node *node, const struct node_call *call, u
 
 struct msg_backup;
 struct backup_head;
-/* Opens the rows of head->slot in this node's store for a backup. A differential backup has the changes after the log
- * index head->since, which is 0 for a full backup. Do a linearizable read of the slot first, so that the store has
- * every acknowledged write. Sets the fields of head that describe the cluster and the log position. The caller closes
+/* Starts a backup of one slot from this node's store. `head` is the backup's header. The caller sets head->slot and
+ * head->since: 0 for a full backup, or a log index to get only the changes after it. This function fills in the fields
+ * that describe the cluster and the log position.
+ * The caller must first do a linearizable read of the slot, so that the store has every acknowledged write. It closes
  * *ret with msg_backup_close.
  * Errors: as node_ask */
 MUST_USE enum err node_open_backup(struct node *node, struct backup_head *head, struct msg_backup **ret,

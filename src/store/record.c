@@ -299,6 +299,8 @@ static void channel_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &channel->edited_count, &channel->import_position.time_ms, &channel->import_position.count);
     CODEC_NUMBERS(codec, &channel->first_deleted_end, &channel->longest_deleted.start, &channel->longest_deleted.end);
 
+    /* Removing a channel's name from all rows ("forgetting" it) can take several commands. These fields say where the
+     * next command continues. */
     struct forget_progress *forgotten = &channel->forgotten;
     CODEC_NUMBERS(codec, &forgotten->record_index, &forgotten->generation, &forgotten->id.low, &forgotten->id.high);
     codec_block(codec, &channel->skipped, SIZE_MAX);
@@ -447,8 +449,8 @@ static void user_channel_fields(struct codec *codec, void *row)
     struct row_user_channel *user_channel = row;
     CODEC_NUMBERS(codec, &user_channel->log_index, &user_channel->first_seq);
 
-    /* idle_index and is_idle are stored only if the row has ever been idle; otherwise idle_index is 0. When decoding,
-     * they are present if any bytes are left. */
+    /* idle_index is the log index at which is_idle last changed, or 0 if the row was never idle. In that case both
+     * fields are left out. So the decoder expects them only if bytes are left. */
     bool was_ever_idle;
     if (codec_is_reading(codec)) {
         was_ever_idle = reader_left(&codec->in) > 0;

@@ -366,17 +366,18 @@ static void append_signers(const struct ctl *ctl, const struct finding *finding,
                client_plural(finding->replicas, "replica").text);
 }
 
-/* Prints the finding in plain words: first the verdict, and then what the certificate claims was erased. The claims are
- * printed if the certificate is valid, or if it is "unchecked" (its keys are not known to be genuine) only because
- * --keys was not given. */
+/* Prints the result of `certificate verify` in plain words: first the verdict, and then what the certificate claims was
+ * erased. The claims are printed in two cases (should_show_claims):
+ * - The certificate is valid.
+ * - Its signatures are correct, but the user gave no --keys with which to check who has signed. */
 static int write_finding_text(const struct ctl *ctl, const struct finding *finding)
 {
     const struct certificate *certificate = &finding->certificate;
     struct buf out = BUF_INIT;
     append_heading(ctl, finding, &out);
 
-    /* The heading of a valid certificate already states the main claim ("3 messages were erased ..."). An unchecked
-     * certificate is only quoted. */
+    /* For a valid certificate, the heading has stated the main claim as a fact ("3 messages were erased ..."). Without
+     * --keys the claim is not proven, so it gets more cautious words. */
     if (should_show_claims(ctl, finding) && finding->verdict != VERDICT_VALID) {
         buf_append_string(&out, "The certificate says that ");
         summary_append_claim(certificate, &out);

@@ -138,8 +138,8 @@ static void write_item(const struct ctl_item *item, void *arg)
         buf_append_string(line, ",");
         buf_append(line, item->json->raw.data + 1, item->json->raw.len - 2); /* without the braces */
     } else {
-        /* A gap: its seqs are "deleted", "skipped" (never used) or "damaged" (unreadable). Nobody has deleted the
-         * damaged messages, so they are written as skipped. They are counted, so that the command can report the
+        /* A gap: its seqs are "deleted", "skipped" (never used) or "damaged" (unreadable). The export format has only
+         * the first two kinds, so damaged seqs are written as skipped. Count them, so that the command can report the
          * loss. */
         if (strcmp(item->gap, "damaged") == 0)
             export->damaged_count += item->end + 1 - item->start;
@@ -147,7 +147,7 @@ static void write_item(const struct ctl_item *item, void *arg)
                    strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range", item->start, item->end);
     }
 
-    /* The last message or gap also carries facts about the channel as a whole. */
+    /* The channel's last line also gets the state that an import must restore, such as the channel's last timestamp. */
     if (item->end == export->to_seq)
         export->code = append_channel_state(export, /* is_gap */ item->gap != NULL);
     if (export->code != CTL_OK)

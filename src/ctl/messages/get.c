@@ -240,9 +240,9 @@ static void add_pages(const struct pages *pages, struct window window, bool has_
     output->channel_first_seq = client_json_u64(pages->items[0], "first_seq", 0);
     output->channel_last_seq = client_json_u64(pages->items[0], "last_seq", 0);
 
-    /* The window may end with skipped seqs: if it ends at 20 and its last item is 17, then 18 to 20 need a gap. This
-     * holds only if the end of the window was fetched. For the newest messages it always was, as they are fetched from
-     * the end. */
+    /* If the window ends at 20 and the last item is 17, report 18 to 20 as skipped. But do not if fetching has stopped
+     * early (has_more), because these seqs may then have messages. The newest messages are fetched from the end, so
+     * their end is never missing. */
     uint64_t end_seq = is_newest ? output->channel_last_seq : MIN(window.end, output->channel_last_seq);
     bool reaches_end = is_newest || !has_more;
     bool is_next_seq_known = next_seq != 0; /* false if the newest messages were asked for, and no item came */

@@ -283,9 +283,9 @@ static void set_import_position(const struct import *import, const struct jvalue
     if (has_time)
         item->time_ms = read_time(timestamp);
 
-    /* The server refuses a time in the future, which stops the channel. But a dry run goes on to check the channel's
-     * following lines, so it must keep the wrong time out of channel_position. Otherwise these lines would inherit it,
-     * and be reported too. */
+    /* A line with a time in the future is an error. A real import then skips the rest of the channel, but a dry run
+     * goes on to check it. So a dry run keeps the future time out of channel_position. Otherwise all following lines
+     * would be retimed to the future, and be reported as errors too. */
     bool is_future_in_dry_run = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
 
     /* A later time starts a new count. Holes are not counted. */
@@ -530,8 +530,8 @@ static bool process_line(struct import *import, struct bytes text)
         return true;
     }
 
-    /* The line is a legal hold, a setting of the whole cluster, the limits of a channel, or else a message or a
-     * hole. */
+    /* A legal hold protects messages from expiry, so it is applied at once. The other settings could delete or refuse
+     * the imported messages, so they are deferred until the messages are stored. */
     if (is_setting(line, "hold"))
         return apply_hold(import, text);
     if (is_setting(line, "block") || is_setting(line, "rule")) {

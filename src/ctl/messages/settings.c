@@ -130,6 +130,7 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
     json_t *page = NULL, *rules = NULL;
     int code = CTL_OK;
 
+    /* Blocked users come in pages. While `page` is still NULL, the "next" path is that of the first page. */
     while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
         code = ctl_get(ctl, buf_string(&path), &page);
         JTREE_EACH (item, json_object_get(page, "blocks"))
@@ -423,8 +424,8 @@ int ctl_import_setting(struct ctl_setting *setting)
 
     buf_clear(&setting->problem);
 
-    /* A line has one member, such as {"rule":{...}}. A line with the limits of a channel may also name the channel. The
-     * caller sets setting->channel only for such a line. */
+    /* A line must have exactly one member, such as {"rule":{...}}. The exception is a line with the limits of a channel
+     * (setting->channel is not NULL): besides "retention", it may have "channel_type" and "channel_id". */
     size_t allowed_members = 1;
     if (setting->channel != NULL && json_object_get(line, "channel_type") != NULL)
         allowed_members++;

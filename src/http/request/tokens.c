@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the tokens file, looks up tokens, and generates new ones (tokens.h).
+/* Clients authenticate with bearer tokens. The server's tokens file lists the valid tokens and what each may do. This
+ * module parses that file, looks up tokens, and generates new ones (tokens.h).
  *
  * Generated tokens are 256 random bits, so they need no slow password hash. A plain SHA-256 keeps the lookup in every
  * request fast. Tokens chosen by a user must have at least 16 bytes.

@@ -439,18 +439,17 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
                                enum outcome *ret, struct why *why)
 {
     if (!record_is_note(record)) {
-        /* There are three cases:
-         * - The delete has found messages: it is executed.
-         * - An erasure finds its messages gone: it is executed too, because their bytes may still be in the files.
-         * - An expiry (an automatic delete by retention) finds its messages gone, or has no range: nothing is
-         *   written. */
+        /* A delete that has found messages is executed. So is an erasure whose messages are already deleted, because
+         * their bytes may still be in the files. But an expiry (an automatic delete of old messages) that has found no
+         * message writes nothing. Nor does a delete that covers no seqs at all. */
         bool is_expiry = !delete_is_requested(&record->origin) && !record->origin.erases;
         bool needs_no_record = record->ranges_count == 0 || (is_expiry && record->deleted_count == 0);
         *ret = needs_no_record ? DELETE_REDUNDANT : DELETE_EXECUTED;
         return OK;
     }
 
-    /* A client's request has found its messages gone. It leaves a note, unless it has left one before. */
+    /* A client has asked to delete messages that are already gone. Write a note, so that they stay deleted even if the
+     * earlier delete is undone. A repeated request needs no second note. */
     bool is_noted;
     enum err err = find_equal_note(msg, head, record, &is_noted, why);
     *ret = is_noted ? DELETE_REDUNDANT : DELETE_NOTED;
@@ -573,7 +572,8 @@ static void write_record(struct msg *msg, struct slot *slot, const struct head *
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 }
 
-/* Fills the result of the entry, if the caller of msg_apply wants one. */
+/* Reports what the delete has done in entry->result, from which the client gets its answer. entry->result is NULL if
+ * nobody wants the report. A delete that was refused or ignored reports no ranges or counts. */
 static void set_result(const struct entry *entry, const struct head *head, const struct removal *removal,
                        enum outcome outcome)
 {
@@ -582,7 +582,7 @@ static void set_result(const struct entry *entry, const struct head *head, const
 
     struct msg_delete_result *ret = &entry->result->deleted;
     ret->err = outcomes[outcome].err;
-    ret->logged = outcome == DELETE_EXECUTED || outcome == DELETE_NOTED;
+    ret->logged = outcome == DELETE_EXECUTED || outcome == DELETE_NOTED; /* it has added to the delete log */
     ret->first_seq = head_first_seq(head);
     ret->last_seq = head->last_seq;
     ret->deleted_at_ms = entry->command->time_ms;

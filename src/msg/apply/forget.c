@@ -168,8 +168,8 @@ static void put_record(struct msg *msg, struct slot *slot, const struct row_dele
     slot->state.delete_records++;
 }
 
-/* Replaces the channel's name in its delete records with a trace, until the command has used its FORGET_STEPS_MAX
- * steps. Continues after the last record that an earlier command has changed. */
+/* Replaces the channel's name in its delete records with a trace. Stops when the command has reached its limit of work
+ * (FORGET_STEPS_MAX). The next FORGET command then continues after progress.record_index. */
 static enum err anonymize_records(struct forget *forget)
 {
     struct msg *msg = forget->msg;
@@ -180,8 +180,8 @@ static enum err anonymize_records(struct forget *forget)
         struct row_delete_record record = *store_iter_delete_record(iter);
         uint64_t index_rows = store_count_delete_blocks(&record);
 
-        /* Remove the record together with its index rows, whose keys have the name. Then write it again without the
-         * name. */
+        /* The name is also in the keys of the index rows that point to the record, so overwriting the record is not
+         * enough. Remove the record and its index rows, and then write the record again without the name. */
         store_remove_delete_record(msg->batch, slot->id, &record);
         slot_digest_sub(slot, row_delete_record_hash(slot->id, &record));
         assert_in_tests(slot->state.delete_records > 0);
@@ -280,14 +280,14 @@ static enum err remove_ttls(struct forget *forget)
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Removes the channel row, its deleted range and its rows in the index of expiry times (ttls). Only its last seq stays,
- * under a pseudonym. */
+/* Removes the last rows of an empty channel: the channel row, its deleted range, and its rows in the index of expiry
+ * times (ttls). Saves the last seq under a pseudonym, so that a new channel with the same name uses no seq again. */
 static enum err remove_channel(struct forget *forget, const struct head *head)
 {
     struct msg *msg = forget->msg;
     struct slot *slot = forget->slot;
     assert(head->exists);
-    assert(head->row.deleted_count == head->last_seq); /* its messages would stay without a channel */
+    assert(head->row.deleted_count == head->last_seq); /* all its messages are deleted */
     assert_in_tests(slot->state.channels > 0);
 
     /* An empty channel has one deleted range, which covers all its seqs. */

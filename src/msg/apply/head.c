@@ -258,8 +258,9 @@ bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct he
     lock_heads(msg);
     const struct head *head = map_find(msg->heads, head_key(slot, channel, key));
 
-    /* The head matches the caller's snapshot unless, since then, the rows of a slot were replaced as a whole (which
-     * raises the epoch), or an entry has used this head (which raises valid_from). */
+    /* The cached head must not be newer than the caller's snapshot. Two events can make it newer:
+     * - All rows of a slot are replaced. That raises heads_epoch.
+     * - A later log entry uses the channel. That raises head->valid_from. */
     bool is_valid =
         head != NULL && version.epoch == atomic_load(&msg->heads_epoch) && head->valid_from <= version.applied_index;
     bool is_copied = is_valid && head->exists;

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the rows that a command will need, on any thread: to load them into the store's cache, and to find damage
- * before the command is logged. It runs the lookups of the apply functions on a temporary struct msg, called `reader`,
- * which never writes. The reader uses one snapshot, because the apply thread continues meanwhile, and rows of different
- * states could look inconsistent.
+/* Reads the database rows that a command (a write, such as an append or a delete) will need, without applying the
+ * command. This loads the rows into the store's cache, so that the thread that applies commands need not wait for the
+ * disk. It also finds damaged rows before the command is logged.
+ *
+ * The functions run on any thread. They call the same lookups as the apply thread, but on `reader`, a temporary struct
+ * msg that never writes. The reader uses a snapshot of the store, because the apply thread keeps writing meanwhile.
  *
  * Terms:
  * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
@@ -20,8 +22,8 @@
 #include "msg/apply/senders.h"
 #include "msg/apply/users.h"
 
-/* Makes the reads of a RAISE_FLOOR command. That command removes what is older than the new floor: delete records,
- * ended delete jobs, and proofs (the records of completed purges). */
+/* Reads the rows that a RAISE_FLOOR command will remove, and fails if one is damaged. That command discards old
+ * history: delete records, ended delete jobs, and proofs (records that deleted data is gone from the disks). */
 static enum err check_floor(struct msg *reader, uint32_t slot, const struct command_raise_floor *command,
                             struct why *why)
 {
@@ -30,12 +32,12 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     if (err != OK)
         return err;
 
-    /* Compute the new floor. floor_raised caps it at the command's log index, which is not known here. */
+    /* floor_raised takes the command's own log index as an upper limit. That index is unknown here, so set no limit. */
     struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
 
-    /* A floor has two log indexes: `requested` for the deletes that clients have requested, and `index` for all other
-     * records. Each rises past one range of records (floor_passed_range). Stepping through the records is enough to
-     * load them and to find damage. */
+    /* The records of deletes that clients have requested can be kept longer than other records. So struct floor has two
+     * limits, and the command removes records from two ranges of log indexes (FLOOR_PARTS). The iterator loads and
+     * verifies each record, so the inner loop has nothing else to do. */
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_passed_range(state.floor, floor, part);
         struct store_iter *iter = store_iter_delete_log(reader->store, reader->snapshot, slot, /* channel: all */ NULL,
@@ -135,16 +137,16 @@ enum err msg_check_needed_rows(struct msg *msg, uint32_t slot, struct bytes enco
     return err;
 }
 
-/* Loads the rows that one message of an append will need into the store's cache. It does so by making the same lookups
- * as the apply thread, and discarding their results. */
+/* Loads the rows that one message of an append will need into the store's cache. `missing` is the position of that
+ * message in the append. Makes the same lookups as the apply thread, and discards their results. */
 static enum err preload_message_rows(struct msg *reader, struct slot *slot, const struct command_append *append,
                                      struct msg_missing_message missing, struct why *why)
 {
     const struct command_part *part = &append->parts[missing.part];
 
-    /* The lookups need the channel's head. If the apply thread has it cached (has_head), its rows need no preloading.
-     * But this reader has its own cache of heads, so it uses a dummy instead. The dummy claims that the channel exists,
-     * has used all seqs, and has deleted messages, so that the lookups do not skip reads as unnecessary. */
+    /* The lookups take the channel's head as an argument. If the apply thread already has the head (missing.has_head),
+     * loading it again would be wasted work, so pass a dummy. The lookups skip some reads for a channel that is new or
+     * has no deletes. To prevent that, the dummy describes an old channel with a deleted message. */
     struct head dummy = {.slot = slot->id,
                          .channel = part->channel,
                          .exists = true,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Decides whether an imported message is new. Such a message keeps its original time or seq (struct command_original).
- * A "hole" is an imported range of seqs without messages.
+/* Makes it safe to repeat an import: decides whether an imported message is new, was imported before, or conflicts with
+ * what the channel has. An imported message brings its time or seq from its source (struct command_original). An import
+ * can also contain a "hole": a range of seqs without messages.
  *
  * An import adds only messages that come after the end of a channel. That end never moves back, not even with a delete.
  * So no message is stored twice or returns after its delete, however old it is, and no dedup row is needed.
@@ -175,8 +175,8 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
         }
     }
 
-    /* If the seq is deleted, nothing is left to compare, so assume a copy of the deleted message. But a message that is
-     * later than any that the channel has ever had must be another one. */
+    /* The message at this seq is deleted, and cannot be compared. Assume that the imported message is a duplicate of
+     * it, unless the imported timestamp is later than any that the channel has ever had. */
     if (original->seq <= deleted_range.end) {
         *ret = (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
         if (original->timestamp_ms > head->last_timestamp_ms)
@@ -189,10 +189,10 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
         return why_set(why, message_err == ERR_NOT_FOUND ? ERR_CORRUPT : message_err,
                        "cannot read message %" PRIu64 " in slot %u", original->seq, head->slot);
 
-    /* The seq has a stored message. The imported one is a duplicate if the time (if it has one), the fields and the
-     * payload all match. In two cases the payload is not compared: the stored message has been edited more often, or
-     * the leader has left the imported payload out of the log (is_withheld), so that no deleted text is written
-     * again. */
+    /* The seq has a stored message. The imported message is a duplicate if its time (if given), fields and payload all
+     * match. The payloads cannot be compared in two cases:
+     * - is_edited: the stored message is a later version than the imported message.
+     * - is_withheld: the leader has removed the imported payload from the command (withhold.c). */
     bool is_edited = row.body.edits > message->edits;
     bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
     bool is_same_version = row.body.edits == message->edits && has_same_payload;
@@ -242,22 +242,25 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     bool is_hole = original->end_seq != 0;
     *ret = (struct original_found){0};
 
-    /* A message from another system has no original seq, so there is no stored message to compare it with. If it has an
-     * import position, the caller decides by that. Otherwise only its time can be checked. */
+    /* A message from another system has no original seq, so there is no stored message to compare it with. The caller
+     * recognizes duplicates by their import position. A message that lacks a position too is refused here if its old
+     * timestamp suggests a copy of a message that was deleted or edited. */
     if (seq == 0) {
         if (original->import_position.count == 0)
             refuse_if_old_copy(head, original, &ret->result);
         return OK;
     }
 
-    /* Refuse a skipped seq. In a new channel (last_seq 0), those are the seqs up to seq_base. An existing channel lists
-     * them in its row. There a hole may cover them, because they count as deleted already. */
+    /* Refuse a seq that the channel has skipped:
+     * - A new channel (last_seq 0) skips all seqs up to seq_base.
+     * - An existing channel lists its skipped seqs in row.skipped. It treats them as deleted, so they conflict only
+     *   with a message, and not with a hole. */
     bool is_skipped = seq <= seq_base;
     if (head->last_seq != 0)
         is_skipped = !is_hole && skipped_in(head->row.skipped, (struct range){seq, seq}) > 0;
     if (is_skipped) {
-        /* An earlier channel with this name may have had the message, and deleted it. So the refusal has `deleted` set,
-         * which keeps the payload out of the log. */
+        /* An earlier channel with this name may have had this message, and deleted it. Deleted text must not reach the
+         * disk again, so set `deleted`, which tells the leader to keep the payload out of the Raft log. */
         ret->result = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = seq, .deleted = !is_hole};
         return OK;
     }
@@ -266,9 +269,8 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     if (!is_hole && seq > head->last_seq)
         return OK;
 
-    /* The rest needs rows from the store, so write the open batch first if it changes them. For a hole, only changes of
-     * the channel's deleted ranges matter; deleted_batch_no is the last batch that may have had one. For a message, any
-     * change of the channel does. */
+    /* The lookups below read the store, and do not see the open batch. So write the batch first if it may change what
+     * they read: the channel's deleted ranges for a hole, or any row of the channel for a message. */
     bool needs_flush = is_hole ? head->deleted_batch_no == msg->batch_no : head_is_changed_in_batch(msg, head);
     enum err err = needs_flush ? msg_apply_flush(msg, why) : OK;
     if (err != OK)

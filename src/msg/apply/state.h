@@ -325,10 +325,11 @@ struct original_found {
 };
 /* Returns the original of a message. Never returns NULL: for an ordinary message, all its fields are zero. */
 const struct command_original *original_of(const struct command_part *part, uint32_t message);
-/* Decides whether an imported message or hole conflicts with what the channel already has. `original` has its seq and
- * time in the source. If it is a duplicate or is refused, ret->result gets the answer for the client. Otherwise
- * ret->result is zero, and the caller goes on with the append. For a hole, ret->tail gets the deleted range that ends
- * at the channel's last seq, if any.
+/* Checks an imported message or hole (a range of seqs without messages) against what the channel already has.
+ * `original` has its seq and time in the source.
+ * - For a duplicate or a conflict, ret->result is the answer for the client.
+ * - Otherwise ret->result is zero, and the caller goes on with the append. For a hole, ret->tail is then the deleted
+ *   range at the channel's end, if any, so that the caller can merge the hole with it.
  * `message` may be NULL for a hole. seq_base is the seq after which the channel begins if it is new. May write the open
  * batch. */
 MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq_base,

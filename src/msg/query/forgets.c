@@ -108,8 +108,9 @@ static enum err find_candidates(struct forget_planner *planner, struct msg_forge
     return err;
 }
 
-/* Finds the candidates for a job that selects by user. The user rows of those users lead to their channels, so the
- * other channels are not read. If rows remain for another plan, sets ret->more and ret->last. */
+/* Finds the candidates for a job that deletes the messages of certain users. Examines only the channels in which these
+ * users have written. If there are too many for one plan, ret->more is true, and the next plan continues from
+ * ret->last. */
 static enum err find_candidates_by_user(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     struct view *view = &planner->view;
@@ -221,7 +222,8 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
     }
 }
 
-/* Reads the slot's applied index and legal holds, and chooses how many channels the plan examines. */
+/* Begins a plan: chooses how many channels it examines, and reads the slot's legal holds and applied index (how far its
+ * log is applied). Each FORGET command will carry that index, so that it can detect later changes of its channel. */
 static enum err prepare_planner(struct forget_planner *planner, struct why *why)
 {
     struct view *view = &planner->view;

@@ -123,7 +123,7 @@ static bool refuse_if_unable(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return true;
     }
-    if (replica_is_halted(group)) { /* a halted replica leads only if there is no other voter */
+    if (replica_is_halted(group)) { /* the command could not be applied */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return true;
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads this node's own store for node_ask and for backups, and checks that the replica was readable. The functions
- * run on the caller's thread. Thread: any.
+/* Answers queries (node_ask) and opens backups from this node's own database, the store. After each read, checks that
+ * the local data could be trusted. If not, the client gets an error instead of the result. The functions run on the
+ * caller's thread. Thread: any.
  *
  * Terms: a *slot* is a shard of the channels, its *replica* is its copy on this node, and a *group* is this node's
  * state for one slot. A *query* describes what to read from one slot. An *install* replaces the rows of a replica
@@ -23,10 +24,12 @@ static const char *unready_reason(const struct group *group)
     return replica_is_absent(group) ? READ_NO_REPLICA : READ_UNREADY_TEXT;
 }
 
-/* Decides after a read of the store whether its result may be used. err is the outcome of the read. Returns err if so,
- * and otherwise the error for the client. Also reports damaged rows and disk failures to the event loop.
+/* Call this after a read of the store that has returned `err`. Returns the error that the client should get. Even a
+ * successful read becomes an error if the replica cannot be trusted. Also reports damaged rows and disk failures to the
+ * event loop.
  *
- * No check is needed before the read, because an install marks the replica as unreadable before it changes any row. */
+ * An install may begin during the read. Checking afterwards catches that, because an install marks the replica as
+ * unreadable before it changes any row. */
 static enum err outcome_for_client(struct node *node, uint32_t slot, enum err err, struct why *why)
 {
     if (err == ERR_DISK_FAILED)
@@ -126,8 +129,8 @@ static struct msg_query with_local_inputs(struct node *node, const struct msg_qu
     struct msg_query local_query = *query;
 
     /* A read normally fails at a damaged row, so that the client asks another node. If this node has the only copy, it
-     * is better to return the rows that are intact. The flags lists_damaged and accepts_damaged allow that. A page of
-     * messages lists damaged rows only if the query has asked for that too. */
+     * is better to return the rows that are intact. For channels, accepts_damaged allows that. For messages,
+     * lists_damaged does, but the query must have asked for it (hence the &=). */
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
         local_query.page.lists_damaged &= has_only_copy;
@@ -140,7 +143,8 @@ static struct msg_query with_local_inputs(struct node *node, const struct msg_qu
     else if (query->kind == MSG_QUERY_RULES)
         local_query.rules.now_ms = node_time_ms(node);
     else if (query->kind == MSG_QUERY_DELETE_JOBS)
-        /* If the purge of a delete job was proved in this period, its client may still fetch the certificate. */
+        /* A delete job stays of interest for a while after its data was proved to be erased, because its client may
+         * still fetch a certificate. `recent` is the range of times in which such a proof counts as recent. */
         local_query.jobs.recent = query_recent_proofs(node);
     return local_query;
 }

@@ -83,8 +83,8 @@ static void set_outcome(struct node *node, struct node_call *call, enum err err,
     const struct group *group = &node->groups[call->slot];
     call->err = err;
 
-    /* served_by is still 0 unless the call was forwarded, and the other node's response has set these two fields. Keep
-     * that node's values only for a success. Every other call counts as served by this node. */
+    /* If the call was forwarded and has succeeded, the other node's response has already set these two fields. Every
+     * other call counts as served by this node. */
     if (err != OK || call->served_by == 0) {
         call->served_by = node->options.id;
         call->applied_index = group->applied;
