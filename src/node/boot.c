@@ -262,8 +262,10 @@ static enum err load_configs(struct node *node, struct group *group, struct load
     return OK;
 }
 
-/* Reads the slot's install marker, if it has one. An install stores this row until it has finished, so that it can
- * resume after a restart. When a node removes its replica, it stores a special value in the same row. */
+/* Reads the slot's install marker into `loaded`, if there is one. The marker is a row that says that the replica lacks
+ * data, for one of two reasons:
+ * - An install has begun and not finished. The marker describes the install, so that it can resume after a restart.
+ * - This node has removed its replica of the slot (marker_is_removed). */
 static enum err read_install_marker(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     struct bytes bytes;
@@ -282,7 +284,7 @@ static enum err read_install_marker(struct node *node, slot_id slot, struct load
 
     loaded->boot.install = marker.install;
     loaded->is_removed = marker_is_removed(&marker);
-    receiver_boot(node_group(node, slot), &marker); /* the code that receives installs needs the marker too */
+    receiver_boot(node_group(node, slot), &marker); /* lets receiver.c resume an unfinished install */
     return OK;
 }
 
@@ -462,8 +464,9 @@ static void create_core(struct node *node, struct group *group, const struct nod
 /* Reads one slot from the store, and starts its Raft core. Adds any corrections of the stored state to batch, which the
  * caller must write.
  *
- * Normally this runs at startup. It also runs after this node has deleted its replica of the slot (REPLICA_REMOVING),
- * to give the group a fresh core. The deletion has left a marker in the store, which sets loaded.is_removed. */
+ * Normally this runs at startup. It also runs after this node has deleted its replica of the slot, to give the group a
+ * fresh core. In that case, group->state is REPLICA_REMOVING, and the store must have the marker that records the
+ * deletion (loaded.is_removed). */
 static enum err boot_group(struct node *node, struct group *group, const struct node_boot *startup,
                            struct store_batch *batch, struct why *why)
 {
@@ -499,7 +502,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         /* The only member need not wait for an election timeout. */
         if (group_is_alone(group))
             raft_campaign(group->raft);
-        group_mark_dirty(group); /* has the loop process the core's first output */
+        group_mark_dirty(group); /* tells the event loop to process the core's first output */
         group_mark_stats_stale(group);
     }
 

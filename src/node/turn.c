@@ -46,9 +46,11 @@ static void run_work_of_each_second(struct node *node)
     outage_log_changes(node);
 }
 
-/* Tells the Raft cores for how many ticks the machine was suspended since the last call, because the replicas grow
- * out of date meanwhile. The monotonic clock (node->now_ms) stands still during a suspension, and boot_ms does not.
- * So the difference between the two clocks grows by the length of each suspension. */
+/* Tells the Raft cores for how many ticks the machine was suspended since the last report. Each core counts the ticks
+ * since its replica was last up to date. Without this report, a replica would still seem fresh after an hour of sleep.
+ *
+ * The monotonic clock (node->now_ms) stands still during a suspension, while boot_ms, the time since the machine
+ * booted, keeps running. So the difference between the two clocks is the total time of all suspensions. */
 static void report_suspension(struct node *node, uint64_t boot_ms)
 {
     int64_t total_suspended_ms = (int64_t)(boot_ms - node->now_ms);
@@ -112,10 +114,11 @@ static void run_due_ticks(struct node *node)
 /* Starts the work that has arrived since the last turn, above all new calls and those that waited for a disk read. */
 static void start_new_work(struct node *node)
 {
-    /* If a client or a peer has reported a newer backup, start to store its time. */
+    /* Each node remembers when the cluster was last backed up. If that time has changed, start writing it to disk. */
     last_backup_turn(node);
 
-    /* Continue the disk reads that other threads make for the loop, and resume the calls whose rows have arrived. */
+    /* The loop must not wait for the disk, so other threads read rows for it. reads_turn advances these reads, and
+     * checked_turn resumes the calls whose rows have arrived. */
     reads_turn(node);
     checked_turn(node);
 

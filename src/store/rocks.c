@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The storage engine (engine.h) on RocksDB 7.8 or 9.10, through its C API. The API returns errors as text, which
- * only this file converts to codes. When opening, `Corruption` means that a log or table is damaged
- * (ERR_LOG_TOO_SHORT: the node needs a new copy of the data). In a read it is ERR_CORRUPT. After any error of a
- * write the result is unknown (ERR_DISK_FAILED), because the data may be there after the next open.
+/* Implements the storage engine, the key-value database that holds the rows of a node (engine.h), with the C API of
+ * RocksDB 7.8 or 9.10.
+ *
+ * RocksDB returns errors as text, which only this file converts to codes:
+ * - `Corruption` while opening becomes ERR_LOG_TOO_SHORT: the node has lost data, and needs a new copy.
+ * - `Corruption` in a read becomes ERR_CORRUPT.
+ * - Any error of a write becomes ERR_DISK_FAILED. The written data may or may not be there after the next open.
  *
  * The delete log is the column family `delete_log`, and all other rows are in `default`. Every batch goes through the
  * write-ahead log, which makes it atomic across both (rocks_wal.c).
@@ -463,8 +466,9 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     it->options = iter_options_new(it, snapshot, is_scan);
     it->raw = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
 
-    /* The disk may be slow while this thread must not wait. Then open a second iterator, which reads only the block
-     * cache. iter_move tries each move on it first, to learn whether the move would need the disk. */
+    /* If the disk is slow right now and this thread must not wait, open a second iterator, which reads only the block
+     * cache. iter_move tries each move on this probe first. If the probe lacks a block, the move fails with
+     * ERR_WOULD_WAIT instead of blocking on the disk. */
     it->cache_probe = NULL;
     if (rocks_must_use_cache_only(rocks)) {
         it->cache_probe_options = restrict_to_cache(iter_options_new(it, snapshot, is_scan));

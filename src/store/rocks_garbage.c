@@ -145,11 +145,12 @@ static bool has_passed_garbage(rocksdb_perfcontext_t *counters, uint64_t steps_s
            rocksdb_perfcontext_metric(counters, rocksdb_internal_key_skipped_count) != steps_since_reset;
 }
 
-/* Walks over the live rows of the range, and adds the places of garbage to search->found->keys.
+/* Finds where search->range has garbage, and widens the span search->found->keys to cover those places.
  *
- * The iterator never shows garbage, but RocksDB's performance `counters` tell whether a move has skipped some. If the
- * move from "c" to "f" has, the garbage lies in the span from "c" to "f". The first move counts as coming from the
- * start of the range, and the move past the last row as going to its end. */
+ * The iterator `rows` returns only live rows, and silently skips garbage. But RocksDB counts what it skips in
+ * `counters`, so this checks them after each step. For example, if the step from key "c" to key "f" has skipped
+ * something, the span must include "c" and "f". Before the first row and after the last one, the start and the end of
+ * the range stand in for the missing key. */
 static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, rocksdb_perfcontext_t *counters)
 {
     struct buf previous_key = BUF_INIT;
@@ -165,10 +166,8 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
         if (has_row)
             key.data = (const uint8_t *)rocksdb_iter_key(rows, &key.len);
 
-        /* Each ordinary step also raises a counter, so has_passed_garbage needs the number of steps.
-         *
-         * A search that gives up counts the unread rest of the range as garbage, or the purge would be taken for
-         * complete. */
+        /* When the search gives up, `key` is the end of the range, so all unread keys are reported as garbage.
+         * Otherwise an unfinished purge could look complete. */
         if (is_given_up || has_passed_garbage(counters, steps_since_reset)) {
             rocks_span_include(&search->found->keys, buf_bytes(&previous_key));
             rocks_span_include(&search->found->keys, key);

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Opens and closes the store, checks its identity and promises, and implements statistics and maintenance.
+/* Opens and closes the store, which holds a node's rows and Raft logs on disk. Opening checks that the data directory
+ * belongs to this node, and has lost nothing that the node has acknowledged. Also has the store's statistics and
+ * maintenance.
  *
  * A new data directory is created in this order: an empty database, the promise file, and then the identity and the
  * start counter in one synced write. So a database without an identity was not completely created, and is created
@@ -754,14 +756,16 @@ static enum err record_start(struct store *store, const struct store_options *op
  * nothing, and then records the start. Stops at the first error; the caller then closes the store. */
 static enum err open_all(struct store *store, const struct store_options *given, struct why *why)
 {
-    struct store_options copy = *given, *options = &copy; /* load_or_create_identity may change accept_short_log */
+    /* The option accept_short_log lets the store open even if it has lost data. load_or_create_identity updates that
+     * option according to whether other nodes have the data too, so work on a copy of the options. */
+    struct store_options copy = *given, *options = &copy;
     enum err err = check_options(options, why);
     if (err == OK)
         err = open_engine(store->engine, options, why);
     if (err == OK)
         err = load_or_create_identity(store, options, why);
 
-    /* If the promise file is missing here, load_or_create_identity has accepted that, and store->promise stays NULL. */
+    /* At this point, the promise file can be missing only with accept_short_log. store->promise then stays NULL. */
     if (err == OK && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
         /* ERR_LOG_TOO_SHORT here means that the promise file is damaged. A caller that only reads, and that accepts

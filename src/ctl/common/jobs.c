@@ -223,7 +223,8 @@ static void add_slot_row(struct client_table *table, const json_t *item)
     struct buf nodes = BUF_INIT, reason = BUF_INIT;
     append_unsuccessful_nodes(json_object_get(item, "nodes"), &nodes);
 
-    /* ctl_plain_reason returns a code that it does not know unchanged. Show such a code without its underscores. */
+    /* The server sends the reason as a code. A known code is shown as a phrase: "node_down" becomes "it is down". An
+     * unknown code is shown with spaces in place of its underscores. */
     ctl_append_code_with_spaces(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
 
     ctl_add_u64(table, item, "slot");

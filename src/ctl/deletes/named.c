@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements named.h, the code that the consumer, retention and hold commands share.
+/* Sends the requests and prints the replies of the commands `consumer`, `retention` and `hold` (named.h).
  *
- * Each of these is a named resource of the API. `kind` has the path of its list and the columns of its table. The
- * first argument of the command, ctl->words[0], is the name. An int result is an exit code (enum ctl_exit). */
+ * These commands share their code, because each manages a list of named items on the server. The parameter `kind` has
+ * what differs, such as the URL path of the list and the columns of the printed table. The first argument of the
+ * command, ctl->words[0], is the name of the item. An int result is an exit code (enum ctl_exit). */
 #include "ctl/deletes/named.h"
 
 #include "client/url.h"

@@ -204,8 +204,9 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
             export->code =
                 ctl_fail(CTL_REFUSED, "a page of %u/%s is empty, but not the last", channel->type, channel->id);
 
-        /* The server lists nothing for seqs that were never used. If the channel ends with such seqs, write them as a
-         * "skipped" gap, so that the export covers every seq. */
+        /* A channel can jump over seqs, for example after a restore from a backup. A page lists nothing for these
+         * unused seqs. If they come at the end of the export, write them as a "skipped" gap, so that the export covers
+         * every seq. */
         if (!has_next_page && next_seq <= export->to_seq)
             write_item(&(struct ctl_item){.start = next_seq, .end = export->to_seq, .gap = "skipped"}, export);
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the lines of an import, gives them their times and import positions, and hands them to the workers in
- * batches. Thread: main.
+/* Reads the input of `lethectl import`, one JSON object on each line, and hands the lines in batches to the threads
+ * that send them to the server. Importing a file again must not store its messages twice. So the lines get import
+ * positions, by which the server recognizes them. Thread: main.
  *
  * Terms:
  * - An item is a line with a message or a hole, and a target is the import's state for one channel.
@@ -211,24 +212,25 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
     return true;
 }
 
-/* Ends the wait of a channel's lines, and frees the list. Returns false if the import has stopped.
+/* Moves the waiting lines of one channel into the worker's batch, and frees their list. Returns false if the import has
+ * stopped.
  *
- * Normally the timestamp that they waited for has come, and they all go into the worker's batch. But the wait is cut
- * short when the input ends, or when waiting lines take too much memory. Lines that still wait because of a stray line
- * then fail instead. */
+ * Normally the timestamp that the lines waited for has come. But this is also called when the input ends, or when
+ * waiting lines take too much memory. The lines that follow a stray line may then still be unsafe to send: importing
+ * the corrected file could store them a second time. Such lines are reported as failed, and not sent. */
 static bool flush_waiting(struct import *import, struct import_target *target)
 {
     bool may_continue = true;
     target->has_flushed = true; /* from now on, no line waits for the channel's first timestamp */
 
-    /* track_stray_line resets stray_line to 0 as soon as the lines after it are safe to send. If it is still set, these
-     * lines fail, and so will all further lines of the channel. */
+    /* stray_line is the line number of the stray line, or 0 once the lines after it are safe to send. If they are still
+     * unsafe, give up on the rest of the channel. */
     target->is_stopped_by_stray = target->stray_line != 0;
 
     while (target->first_waiting != NULL) {
         struct waiting_line *waiting = target->first_waiting;
 
-        /* A message that came before the channel's first timestamp has no time yet, and takes that one. */
+        /* If the channel's first messages had no timestamp, give them the first timestamp that followed. */
         if (waiting->item.is_retimed && waiting->item.time_ms == 0)
             waiting->item.time_ms = target->first_ms;
         if (target->is_stopped_by_stray && waiting->item.line > target->stray_line)

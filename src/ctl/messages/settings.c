@@ -360,8 +360,8 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
     return code;
 }
 
-/* Fetches all pages of the list of blocked users, and on success sets setting->blocked_users. That map is used as a
- * set: its keys are the users, and its values only have to differ from NULL. */
+/* Fetches all pages of the list of blocked users, and on success sets setting->blocked_users. That map is used as a set
+ * of user names. Any pointer except NULL will do as a value, so setting->client serves as a dummy. */
 static int fetch_blocked_users(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
@@ -369,6 +369,7 @@ static int fetch_blocked_users(struct ctl_setting *setting)
     json_t *page = NULL;
     int code = CTL_OK;
 
+    /* free_page_and_find_next sets `path` to the URL of the next page, or of the first one while `page` is NULL. */
     while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
         code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &page);
         JTREE_EACH (item, json_object_get(page, "blocks"))

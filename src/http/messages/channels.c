@@ -331,10 +331,10 @@ static void add_piece_and_advance(struct request *req, struct channels_state *st
     if (scan->has_more_items && !state->is_by_time && is_beyond_page(state, &last))
         scan->has_more_items = false;
 
-    /* With include_empty=false, a slot could return any number of empty channels without filling the page. To keep the
-     * request short, give up after empty_skipped_max of them. The last channel read becomes the horizon: the page must
-     * end there. This can only move an existing horizon back, because `last` is not beyond the page. A list by time
-     * cannot give up, because any unread channel may sort first. */
+    /* With include_empty=false, empty channels are skipped, so a slot could return any number of them without filling
+     * the page. To keep the request short, stop reading the slot after empty_skipped_max of them. The page must then
+     * end at the last channel read (the horizon), or it could miss unread channels of this slot. A list by time cannot
+     * stop early, because any unread channel may sort first. */
     if (scan->has_more_items && !state->is_by_time && state->empty_skipped_count >= state->empty_skipped_max) {
         copy_rank(&state->horizon, last);
         scan->has_more_items = false;
@@ -458,8 +458,9 @@ static void write_first_messages(struct request *req)
     read_first_messages(req, state);
 }
 
-/* For include_first_message: starts the reads of the first messages of the next channels on the page. Ends the reply
- * if all channels are written. */
+/* With the parameter include_first_message, the reply shows each channel together with its first message. This starts
+ * reading these messages for the next few channels. When the reads are done, write_first_messages appends those
+ * channels to the reply, and calls this function again. Once no channel is left, this sends the reply. */
 static void read_first_messages(struct request *req, struct channels_state *state)
 {
     uint32_t count = MIN(state->candidates_count - state->written_count, (uint32_t)FIRST_MESSAGES_AT_ONCE);

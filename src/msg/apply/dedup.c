@@ -184,17 +184,17 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     *ret = (struct dedup_hit){.id = row_dedup_id(head->channel, message->from_uid, message->client_msg_no)};
     dedup_find_in_batch(msg, message, ret);
     if (ret->found)
-        /* The first message is still in the open batch, so it is neither deleted nor edited: those commands write
-         * the batch before they change a message in it. The lookup has also compared the payloads, so *ret is
-         * complete. */
+        /* dedup_find_in_batch has already compared the payloads. The first message was not deleted or edited: it is
+         * still in the open batch, and a delete or an edit would have written that batch to the store first. */
         return OK;
 
     /* The cache msg->absent has the ids for which an earlier lookup found no row. */
     if (absent_has(msg, ret->id))
         return OK;
 
-    /* Search the store. If the channel has the row, check whether its message is deleted. If it has none, the channel
-     * may have been forgotten since the first request, which moves its dedup rows to a key without the name. */
+    /* Search the store. If the dedup row is there, check whether the first message was deleted. If the row is missing,
+     * the channel may have been forgotten in the meantime. The dedup rows of a forgotten channel are kept under keys
+     * without its name, so look there too. */
     enum err err = find_stored(msg, slot, head->channel, ret, why);
     if (err == OK && ret->found)
         err = look_up_whether_deleted(msg, head, ret, why);

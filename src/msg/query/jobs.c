@@ -259,7 +259,7 @@ static struct msg_delete_job *add_item(struct job_page_search *listing, const st
     return &listing->items[ret->count++];
 }
 
-/* Answers MSG_JOBS_WITH_IDS. An unknown id is left out. */
+/* Answers MSG_JOBS_WITH_IDS: lists the jobs whose ids are in query->ids. An unknown id is left out. */
 static enum err list_with_ids(struct job_page_search *listing)
 {
     const struct msg_jobs_query *query = listing->query;
@@ -272,9 +272,11 @@ static enum err list_with_ids(struct job_page_search *listing)
         const struct row_delete_job *row = &found.rows[0]; /* the only one */
         struct msg_delete_job *item = add_item(listing, row);
 
-        /* The row of a running or cancelled job may lack its latest deletes, so count those in the delete log. For a
-         * job that was cancelled long ago, reading to the end of the log is slow. A query for one job does so anyway. A
-         * query for several jobs stops soon after each cancellation. */
+        /* The counts in the row of a running or cancelled job may lack its latest deletes. Add those from the delete
+         * log, normally by reading to the end of that log.
+         *
+         * That is slow for a job that was cancelled long ago, so a query for several jobs takes a shortcut. It reads
+         * only a little past the cancellation (ended_index), to catch the deletes that were under way at that time. */
         bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
         if (!delete_job_is_finished(row->state))
             err = add_uncounted_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
@@ -482,16 +484,18 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
     return OK;
 }
 
-/* Answers MSG_JOBS_AWAITED. A job is awaited while a client may still wait for its result: it runs, or its purge is not
- * proven yet, or was proven only recently. The caller needs only the period in which these jobs began, so the answer
- * has just the newest and the oldest of them (the same job twice if there is only one). */
+/* Answers MSG_JOBS_AWAITED with the newest and the oldest awaited job (the same job twice if there is only one).
+ *
+ * A job is *awaited* while a client may still want its result: the job runs, or its purge is not proven yet, or was
+ * proven only recently. Such a job must not be removed. Two jobs are enough as an answer, because the caller
+ * (job_poll.c) keeps every job that began between them. */
 static enum err list_awaited(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
 
-    /* Make listing->proven ignore the recent proofs. A recently proven job then looks unpurged, so a search for
-     * unpurged jobs finds all awaited ones. Pass 0 instead of the real floor, because a job can have ended below the
-     * floor: one that ended at log index 10 and was changed at 90 still exists when the floor is 50. */
+    /* listing->proven says up to which log index the slot is purged. Set it back to where it was before the recent
+     * proofs. A recently proven job then looks unpurged, so a search for unpurged jobs finds all awaited ones.
+     * `.floor = 0` puts no limit on how far it is set back. */
     const struct msg_awaited_query whole_log = {
         .slot = source.slot, .floor = 0, .max_index = UINT64_MAX, .recent = listing->query->recent};
     enum err err = ignore_recent_proofs(source.store, source.snapshot, &whole_log, &listing->proven);

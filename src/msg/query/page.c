@@ -163,7 +163,7 @@ static enum err seek_message(struct pager *pager, struct why *why)
         pager->messages_iter =
             store_iter_messages(view->store, view->snapshot, view->slot, view->channel, pager->at, pager->to,
                                 /* descending */ false);
-    else if (pager->must_seek)
+    else if (pager->must_seek) /* after a long deleted range, seeking is faster than stepping */
         store_iter_seek(pager->messages_iter, pager->at);
     pager->must_seek = false;
 
@@ -178,8 +178,8 @@ static enum err seek_message(struct pager *pager, struct why *why)
     if (!has_row) {
         enum err err = store_iter_done(pager->messages_iter);
         pager->messages_iter = NULL;
-        /* The damage may be in a deleted message that the iterator had to step over, and not in the wanted one. So
-         * retry once with a new iterator, which starts right at pager->at. */
+        /* ERR_CORRUPT means that the iterator has stopped at an unreadable row. That row may belong to a deleted
+         * message on the way to the wanted one. So retry once with a new iterator, which starts right at pager->at. */
         if (err == ERR_CORRUPT && !is_new_iter)
             return seek_message(pager, why);
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);
@@ -574,6 +574,9 @@ enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struc
     if (err != OK)
         return err;
 
+    /* If the channel's last message is unreadable and query->lists_damaged is set, this sets has_damaged_tail instead
+     * of failing. The page is then read from the messages before the damage, and list_damaged_tail reports the
+     * damage. */
     err = move_to_channel(&view, msg, query, &has_damaged_tail, why);
     if (err == OK)
         err = view_get_page(&view, query, arena, ret, why);

@@ -575,8 +575,9 @@ static void handle_begin_result(struct group *group, struct sink_op *op)
     send_fetch(group);
 }
 
-/* Handles the result of SINK_ROWS: records the progress, and then finishes or fetches more chunks. A chunk that
- * could not be written is fetched again, but too many damaged ones in a row abandon the install. */
+/* Runs when the disk thread has tried to write a chunk of rows. On success, records the progress, and then finishes the
+ * install or fetches more chunks. A chunk that could not be written is fetched again. After too many consecutive
+ * damaged chunks, the install fails. */
 static void handle_rows_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -589,9 +590,9 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
          * repeats it after the rows. */
         receiver->has_end = false;
 
-        /* Go back to expecting the failed chunk. If later chunks still wait for the disk thread, leave that to the last
-         * of them: the sink rejects them as out of order, so they come here too. receiver_tick sends the new FETCH when
-         * it sees no progress. */
+        /* Go back to expecting the failed chunk, but only once the disk thread has no more chunks queued. For example,
+         * if chunk 5 fails while 6 is queued, then 6 fails too, as out of order, and the call for 6 goes back to 5.
+         * receiver_tick later notices the lack of progress, and asks the sender for chunk 5 again. */
         if (receiver->pending_ops == 0)
             receiver->next_to_receive = receiver->next_to_write;
 

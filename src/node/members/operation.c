@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Operations: changes of the member table that an operator requests, for example adding a node. The table records
- * the last operation together with the values that it replaced. So the operation survives restarts, any leader of
- * slot 0 can report its progress, and it can be cancelled until it is done. The old values are dropped when it ends.
- * For earlier operations, the table keeps only their state and times. An operation is done when all slots are
- * *settled*: their Raft configurations match the table.
+/* Tracks *operations*: changes to the cluster that an operator requests, for example adding a node. An operation
+ * changes the *member table*, which lists the nodes and says which of them store each slot. The operation is done when
+ * all slots are *settled*: their Raft configurations match the table.
+ *
+ * The last operation is recorded in the table itself, so it survives restarts and changes of leader. Until the
+ * operation ends, the table also keeps the values that were replaced, so that a cancel can restore them. For earlier
+ * operations, the table keeps only their state and times.
  *
  * Terms:
  *   - row: one member's item in the member table.
@@ -18,8 +20,8 @@
 #include "base/alloc.h"
 #include "node/members/placement.h"
 
-/* Records in next->operation the old state of each member that the operation changes, so that a cancel can restore
- * it. A member that the operation adds is recorded with the state 0. */
+/* Records in next->operation the old state of each member that the operation changes, so that a cancel can restore that
+ * state. A newly added member has no old state. It is recorded with the state 0, which means "was not a member". */
 static void record_rows(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
