@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Linearizable reads (section 6.4 of Ongaro's thesis on Raft), without leases.
+/* Finds the log index that a node must have applied before it serves a read, so that the read sees every write that had
+ * completed before it (linearizable reads, section 6.4 of Ongaro's thesis on Raft; no leases are used).
  *
- * The leader notes its commit index and sends heartbeats with a new number. When a majority has replied with this
- * number or a higher one, the node was still the leader after the reads had arrived, so the noted index is valid for
- * them. Only one such round runs at a time; later reads share the next one. Reads wait until the leader has
- * committed an entry of its own term, because until then its commit index may be too low (R16).
+ * That index is the leader's commit index. But a leader may have been replaced without knowing it, so it first runs a
+ * "round": it notes its commit index and sends heartbeats with a new number. When a majority has replied with this
+ * number or a higher one, the node was still the leader after the reads had arrived, and the reads get the noted index.
+ * Only one round runs at a time; later reads share the next one. Reads wait until the leader has committed an entry of
+ * its own term, because until then its commit index may be too low (R16).
  *
  * A follower sends a READ request to the leader, with a unique number to match the reply. The follower sends it
  * after the client's read has reached it, and the request carries its term. So the request confirms the leader for

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands that act on messages in all channels. `user unblock` concerns one sender (`from_uid`).
- * `messages count`, `messages delete` and `erase` concern the messages that a selector matches. The export commands
- * are in messages/export.c.
+/* The lethectl commands that count or delete messages across channels, such as all messages of one user:
+ * `messages count`, `messages delete` and `erase`. Also has `user unblock`, which lets a blocked user send again.
  *
  * Terms:
  * - A selector is a JSON object with conditions on users, channels and time.
@@ -356,9 +355,12 @@ static bool can_be_continued(int code, const json_t *start_reply, const json_t *
     return start_reply != NULL || code == CTL_UNKNOWN;
 }
 
-/* The main step of `erase`: starts the job, waits for its end, and saves its certificate in --file. If an earlier run
- * has sent the same request with the same salt, the server returns the existing job instead of starting another. After
- * a failure, tells the user how to go on. */
+/* The main step of `erase`: starts the job, waits for its end, and saves its certificate in --file. After a failure,
+ * tells the user how to go on.
+ *
+ * The salt is kept in FILE.salt, so a repeated command sends the same salt. The server then returns the existing job
+ * instead of starting another. So the user can continue an interrupted command by repeating it, but a new job needs
+ * FILE.salt to be removed first. */
 static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
 {
     const char *file = ctl->flags.file;
@@ -372,9 +374,8 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&job_path), &ended_job);
 
-    /* ctl_job_follow returns an error, but still sets ended_job, if the job has ended without success. The state "held"
-     * means that a legal hold has kept some messages. For a new attempt, the salt file must be removed, because the
-     * same salt would only return the ended job again. */
+    /* If the job has ended without success, `code` is an error and ended_job is set. The state "held" means that a
+     * legal hold has kept some messages. */
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), deadline_ms);
     else if (ended_job != NULL && strcmp(jtree_get_text(ended_job, "state", ""), "held") == 0)

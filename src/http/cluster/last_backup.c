@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* POST /v1/admin/backup:confirm: a client reports that it has saved a complete backup. No node can know that
- * by itself: the slots may come from different nodes, and the client may fail to write them.
+/* POST /v1/admin/backup:confirm: a client reports that it has saved a complete backup, so that the cluster's status and
+ * metrics can show when the last backup was made. No node can know that by itself: the client may download the data
+ * from several nodes, and may fail to write it.
  *
  * The node records the time of the report, and the reply waits until that time is on disk. A full backup counts as
  * NODE_BACKUP_FULL and as NODE_BACKUP_ANY, a differential one only as the latter. */

@@ -161,8 +161,8 @@ static struct connection *choose_to_close(struct list *lobby)
     unsigned highest_count = 0;
     LIST_EACH (item, lobby) {
         struct connection *connection = CONTAINER_OF(item, struct connection, lobby_link);
-        /* The list is sorted oldest first, so skip later connections of the chosen address. Comparing the counts would
-         * not exclude them reliably, because another thread may raise that address's count during this loop. */
+        /* The list is sorted oldest first, so this connection is newer than `chosen`. Skip it if both have the same
+         * address. Otherwise the newer one would win if another thread has just raised the count of that address. */
         if (chosen != NULL && connection->place.address == chosen->place.address)
             continue;
         unsigned count = atomic_load(&connection->place.address->in_lobby);
@@ -288,8 +288,8 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->loop = loop;
     connection->fd = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 
-    /* The socket got its place and its daemon before it was passed to the library. connection_add has left them in the
-     * list loop->opening. */
+    /* The library knows only the socket, and not the place and the daemon that were chosen for it. connection_add has
+     * saved these two in the list loop->opening, so look them up by the fd. */
     struct accepted *accepted = remove_from_opening(loop, connection->fd);
     assert(accepted != NULL); /* the library has no listener of its own */
     connection->exchange.address = accepted->place.address;
@@ -301,7 +301,7 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     listen_format_remote(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
                          connection->remote);
     connection->handle = handle;
-    exchange_init(&connection->exchange, &loop->http->shared); /* keeps the address and the listener */
+    exchange_init(&connection->exchange, &loop->http->shared);
     connection->exchange.mailbox = &loop->mailbox;
     connection->exchange.turn_ms = &loop->now_ms;
     connection_set_deadline(&connection->exchange, loop->http->shared.options.header_timeout_ms);

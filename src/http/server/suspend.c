@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests that wait: for calls (struct node_call, the node's asynchronous operations), for a change in a channel,
- * for a timer, or for a worker thread. Their libmicrohttpd connection is suspended meanwhile. Other threads return a
- * request to its event loop through the loop's mailbox.
+/* Lets an HTTP request wait without blocking its event loop. A request can wait for calls (struct node_call, the node's
+ * asynchronous operations), for a change in a channel, for a timer, or for a worker thread. Its libmicrohttpd
+ * connection is suspended meanwhile. Other threads hand a request back by putting it into the loop's mailbox, a
+ * queue that the loop reads.
  *
  * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it sets
  * the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is written
@@ -167,7 +168,8 @@ static void run_next_step(struct exchange *ex)
             response_indent(ex);
     }
 
-    /* Query results that the event loop has read in advance were valid only for this step. */
+    /* cached_answers may hold query results for the handler that has just run. The next handler must not mistake them
+     * for the results of its own queries. */
     ex->cached_answers = NULL;
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);

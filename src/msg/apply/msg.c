@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state machine, and applies log entries by passing each command to the file that implements it.
+/* Turns committed Raft log entries into changes of the database (the store). Each entry has a command, such as a send
+ * or a delete, which is passed to the file that implements it. struct msg, the state machine, has the state for this.
  *
  * Entries of all slots add their changes to one open batch. msg_apply_flush writes it, without sync, as one
  * WriteBatch together with the applied index and the digest of each slot that it changes. Invariants:
@@ -40,7 +41,7 @@ struct msg *msg_new(const struct msg_options *options)
     msg->slot_count = options->slot_count;
 
     /* Divide the memory between the caches: up to an eighth for the user filter (which users have written in which
-     * channels), and the rest for heads and dedup ids. */
+     * channels), and the rest for the cache of heads. */
     uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : DEFAULT_MEMORY_BYTES;
     uint64_t filter_bytes = MIN(memory_bytes / 8, (uint64_t)USER_FILTER_MAX_BYTES);
     msg->heads_max_bytes = memory_bytes - filter_bytes;
@@ -53,8 +54,8 @@ struct msg *msg_new(const struct msg_options *options)
 
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
 
-    /* Ids that clients choose are hashed with ids_key (dedup_ids.c), so clients must not be able to guess it. starts[0]
-     * supplies random bytes: it is the id that the node has drawn for its current start. */
+    /* ids_key is the key for hashing ids that clients choose. It must be secret, or a client could choose ids that
+     * collide. So take it from starts[0], the random bytes that the node draws each time it starts. */
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
 
     msg->blocks = blocks_new(msg->slot_count);
@@ -267,6 +268,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
     const struct hash128 digest_before = slot->applied.digest;
     enum err err = run_command(msg, slot, entry, why);
     if (err == OK) {
+        /* If the command names a forgotten channel, the name is in the Raft log again, and must be purged again. */
         request_purge_if_channel_absent(msg, slot, entry);
         err = finish_entry(msg, slot, entry->index, entry->term, why);
     } else { /* the entry may be applied again, so it must have changed nothing */

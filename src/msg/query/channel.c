@@ -104,8 +104,8 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
 enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *query, struct arena *arena,
                            struct msg_channels *ret, struct why *why)
 {
-    /* Set up a view without a channel. collect_channels moves it to each channel in turn, and view_close frees the
-     * snapshot and both values. */
+    /* One view serves all channels of the page, so that all are read from the same snapshot. view_close frees the
+     * snapshot and the buffers `value` and `scratch`. */
     struct view view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot};
     store_value_init(&view.value);
     store_value_init(&view.scratch);
@@ -146,7 +146,8 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
         .floor = state.floor.index,
         .requested_floor = state.floor.requested,
 
-        /* Records of deletes that clients requested can stay at or below the floor. kept_count counts those. */
+        /* Not all records of the delete log are above its floor: those of deletes that clients requested are kept
+         * longer than the others. Subtract the records that remain at or below the floor (kept_count). */
         .above_floor_count = state.delete_records - state.floor.kept_count,
         .erase = state.erase_index,
         .proven = state.proven,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * msg_get_feed: produces the next events of a change feed in one slot (msg/feed.h).
+ * Tells a client (the reader) which messages were added, edited or deleted in one slot since its last query. The entry
+ * point is msg_get_feed (msg/feed.h).
  *
  * A reader that keeps up is served from the recent changes in memory (msg/recent.h), which say which rows to read. For
  * any other reader the slot is scanned. A scan covers the entries from the reader's log index to the "target", which is
@@ -533,15 +534,16 @@ static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
 {
     struct collected_changes collected = {.walk = walk, .through_index = walk->view.applied.index};
 
-    /* Two things must reach back to the reader's log index: the recent changes (otherwise recent_visit returns false),
-     * and the delete log, from which add_recent_changes reads the details of each delete. */
+    /* The reader needs every change after progress.index. recent_visit returns false if some of these changes are no
+     * longer in memory. The details of each delete are read from the delete log, so the delete log too must still have
+     * all records after progress.index. */
     bool delete_log_reaches_reader = walk->state.floor.index <= walk->progress.index;
     if (delete_log_reaches_reader && recent_visit(walk->msg->recent, walk->view.slot, walk->progress.index,
                                                   collected.through_index, collect_change, &collected))
         return add_recent_changes(walk, &collected, why);
 
-    /* A reader can scan only one slot at a time, so the caller may forbid a new scan. In that case, needs_scan tells
-     * the caller that this slot still waits for one. */
+    /* The reader is too far behind, and needs a scan. But its cursor has room for the scan of only one slot, so the
+     * caller may have forbidden another. In that case, send nothing, and only report that a scan is needed. */
     walk->needs_scan = !walk->query->may_scan;
     if (walk->needs_scan)
         return OK;

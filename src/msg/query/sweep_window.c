@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads the index of users channel by channel, with bounded memory.
+ * Returns the rows of the index of users grouped by channel, without holding the whole index in memory.
  *
- * The keys of the index begin with the user. So one pass reads all of it, and keeps a "window": the lowest rows in the
- * order of channel and user that no earlier window has had. A heap with the highest row on top tells which row to drop
- * when a lower one is found. It also returns the rows in order afterwards, so no step has to sort them all.
+ * The index has a row for each channel in which a user has written, and is sorted by user. But sweep.c, which finds the
+ * users who have no message left, needs the rows channel by channel.
  *
- * Terms:
- * - The index of users has a row for each channel in which a user has written. A sweep (sweep.c) needs these rows
- *   channel by channel, to find the users who have no message left.
- * - A pass is one read of the whole index. It fills one window, over several calls of window_fill.
+ * So the whole index is read several times. Each read (a "pass") keeps only a limited number of rows (a "window"). Rows
+ * are compared by channel, and then by user. With room for 1000 rows, the first pass keeps the lowest 1000 rows, the
+ * second pass the next 1000, and so on.
+ *
+ * The window is a heap with the highest row on top. That row is dropped when the window is full and a lower row is
+ * found. After the pass, the heap returns the rows in descending order.
  */
 #include "msg/query/sweep_window.h"
 

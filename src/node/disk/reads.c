@@ -61,8 +61,8 @@ struct prefetcher {
 
 /* ---- one prefetch ---------------------------------------------------------------------------- */
 
-/* Creates a prefetch, and lists it for its slot. The caller must start it. `index` is the log index of `command`, or
- * NOT_IN_LOG. Takes its own reference to `command`, which is NULL for reads_fetch. */
+/* Creates a prefetch for the rows that `command` needs, and adds it to the slot's list. The caller must start it.
+ * `index` is the log index of the command, or NOT_IN_LOG. `command` is NULL if the rows are not for a command. */
 static struct prefetch *prefetch_new(struct group *group, raft_index index, struct blob *command)
 {
     struct prefetcher *reads = group->node->reads;
@@ -214,8 +214,11 @@ static void read_job_done(struct node_background_job *job)
         list_append(&prefetch->group->node->reads->awaiting_lookup, &prefetch->awaiting_link);
 }
 
-/* Starts step 2: divides the missing rows among up to NODE_PREFETCH_SHARES read jobs, which run in parallel. There is
- * always at least one job, because reads_fetch and reads_withhold need rows without listing them. */
+/* Has the read threads load a prefetch's rows from disk (step 2 at the top of this file). The rows listed in
+ * prefetch->missing are divided among up to NODE_PREFETCH_SHARES parallel jobs.
+ *
+ * Some prefetches have no such list, and load their rows by running a function that reads them (see read_job_run). Such
+ * a prefetch gets one job. */
 static void start_read_jobs(struct prefetch *prefetch)
 {
     struct node *node = prefetch->group->node;

@@ -40,11 +40,12 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
  * First calls `read` without blocking, and returns NULL if its rows are in memory. Otherwise a read thread calls it
  * again, and the caller owns the returned prefetch until prefetch_release. */
 struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
-/* Removes from a command the payloads that must not reach the log (msg_withhold). Sets *ret to a copy without them,
- * which the caller owns, or to NULL if there is nothing to remove. Normally returns NULL.
- *
- * If the decision needs rows from the disk, *ret is NULL, and the function returns a prefetch that reads them. The
- * caller owns it until prefetch_release, and must withhold again when it has ended. */
+/* Removes from a command the payloads that must not reach the Raft log, such as those of blocked users. Deciding that
+ * takes rows of the store, and this function never waits for the disk:
+ * - If the rows are in memory, it returns NULL. *ret is a copy of the command without those payloads, which the caller
+ *   owns, or NULL if there is nothing to remove.
+ * - Otherwise it returns a prefetch that reads the rows, and *ret is NULL. The caller must try again when the prefetch
+ *   has ended, and owns the prefetch until prefetch_release. */
 struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret);
 /* Returns the result of a prefetch.
  * Errors: ERR_WOULD_WAIT (the prefetch has not ended), and those of reads_check */

@@ -168,8 +168,8 @@ static void end_pass(struct node *node, struct pass *pass)
     store_purge_done(&pass->table_purge);
     pass->has_key_ranges = false;
 
-    /* Urgent passes must not starve a paused routine pass. So it may now work for as long as this pass has taken, up to
-     * NODE_PURGE_TURN_MS. */
+    /* A series of urgent passes could keep a routine pass paused forever. So after an urgent pass, the routine pass has
+     * priority for as long as the urgent pass took, up to NODE_PURGE_TURN_MS. */
     if (pass->kind == PASS_URGENT)
         purge->routine_priority_until_ms =
             node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_TURN_MS);
@@ -365,14 +365,15 @@ static void retry_rewrite(struct node *node, struct pass *pass)
         start_rewrite(node, pass);
 }
 
-/* Finds the key ranges of the pass, and rewrites the tables that have them. Thread: background */
+/* Rewrites the RocksDB tables that contain the deleted messages of the pass. One call may do only a part of the work.
+ * pass->tables_kept_by then says why old files remain, and the job is run again. Thread: background */
 static void rewrite_run(struct node_background_job *job)
 {
     struct node *node = job->node;
     struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
 
-    /* The first run collects the key ranges in pass->table_purge. A slot with too many is rewritten as a whole. Later
-     * runs continue the rewrite. */
+    /* On the first call, collect the key ranges of the deleted messages in pass->table_purge. A slot with too many
+     * ranges is rewritten as a whole. */
     if (!pass->has_key_ranges) {
         uint32_t max_ranges = NODE_PURGE_RANGES_MAX / pass->parts_count;
         for (uint32_t i = 0; i < pass->parts_count; i++)
@@ -530,23 +531,24 @@ static enum err save_run(struct disk_task *task, struct store_batch *batch, stru
     return OK;
 }
 
-/* Updates the slot's state in memory after its part of the pass is durable. */
+/* Called when a pass has purged a slot, and has recorded that on disk. Notes in memory how far the slot is now purged,
+ * and resets slot->due, from which purge_due.c decides when the slot needs its next pass. */
 static void end_part(const struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
     const struct purge_part *part = slot->parts[pass->kind];
     purged_index_advance(&slot->purged, part);
 
-    /* If the part has purged only the erasures, other deletes may still be pending. Have the next scan read them
-     * again. */
+    /* If only the erasures were purged, the slot is no longer urgent, but its ordinary deletes may still need a purge.
+     * Clearing has_read_deletes makes purge_due.c look for them in the store again. */
     if (part->scope == PURGE_ERASURES) {
         slot->due.is_urgent = slot->due.has_read_deletes = false;
         return;
     }
 
-    /* The part has purged all deletes up to its target, so nothing is due until the next scan finds newer ones. Those
-     * were applied after the pass began, which limits their age. But an install can bring deletes of any age, so an
-     * incomplete replica gets 0 (unknown). */
+    /* All deletes from before the pass are purged. So any unpurged delete is no older than the start of the pass. Save
+     * that time, because the age of the deletes decides when the next pass is due. The exception is an incomplete
+     * replica: an install may bring it deletes of any age, so save 0 (unknown). */
     slot->due = (struct purge_due){.deletes_not_before_ms = replica_is_complete(group) ? pass->began_cluster_ms : 0};
     purge_counts_subtract(&slot->counts, part);
 

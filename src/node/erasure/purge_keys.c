@@ -6,8 +6,9 @@
  *   2. the pending deletes of all channels
  *   3. all rows of the slot
  *
- * A delete is *pending* if it is above the slot's purged index. The node applies entries while these functions read. So
- * the floor, which says whether records may be missing, is read after the records. Thread: any.
+ * A delete is *pending* if it is not purged yet: its log index is above the slot's purged index. Another thread may
+ * remove records from the delete log while these functions read it. So they check whether the delete log is complete
+ * only after reading it. Thread: any.
  *
  * Terms:
  *   purge         to remove the bytes of deleted messages from all files of a node. A *pass* is one run of it
@@ -139,8 +140,9 @@ static bool has_other_deletes(struct store *store, struct msg *msg, const struct
     return store_iter_done(iter) != OK || has_other;
 }
 
-/* Adds the pending deletes of these channels, which share the limit of `max` ranges. If some ranges of a channel may
- * be missing, adds all seqs of that channel. */
+/* Adds to `purge` the key ranges of the messages that are deleted but not yet purged in these channels. Each channel
+ * gets an equal share of the limit of `max` ranges. If add_deletes cannot list all ranges of a channel, for example
+ * because there are too many, the whole channel is rewritten. That is slower, but misses no deleted message. */
 static void add_channels(struct store *store, struct msg *msg, const struct purge_part *part,
                          const struct erased_channels *channels, uint32_t max, struct store_purge *purge)
 {
@@ -150,8 +152,9 @@ static void add_channels(struct store *store, struct msg *msg, const struct purg
         if (!add_deletes(store, part, &channels->items[i], max_of_each, purge))
             store_purge_add_messages(purge, part->slot, channels->items[i], all_seqs);
 
-    /* If the delete log lacks records of pending deletes, any channel may lack ranges. Check that last, because another
-     * thread can remove records during the loop above. */
+    /* The loop above has found the deletes in the delete log. If a record was removed from that log before its delete
+     * was purged, the loop has missed the delete, and its channel is unknown. Then rewrite each of the channels as a
+     * whole. This check comes last, because another thread can remove records during the loop. */
     if (!has_all_records(msg, part))
         for (uint32_t i = 0; i < channels->count; i++)
             store_purge_add_messages(purge, part->slot, channels->items[i], all_seqs);

@@ -600,8 +600,9 @@ enum task_outcome {
     TASK_FAILED,          /* stops the node */
 };
 
-/* Decides whether task_done can use the result of a background task. The task may have failed, or the slot may have
- * changed while it ran. A task either lists all jobs of the slot, or searches for one job, task->job. */
+/* Decides whether the result of a finished background task can be used. The task may have failed, or the slot may have
+ * changed while it ran. There are two kinds of tasks: a listing reads the slot's running jobs from the store, and a
+ * search finds the next messages or channels that task->job must remove. */
 static enum task_outcome outcome_of(const struct group *group, const struct task *task)
 {
     bool is_listing = task->kind == TASK_LIST_JOBS;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* This node's copy of the member table. The table decides which peers this node connects to, which slots it holds,
- * and whether it belongs to the cluster at all.
+/* Loads, stores and updates this node's copy of the member table, the list of the cluster's nodes. The table decides
+ * which peers this node connects to, which slots it holds, and whether it belongs to the cluster at all.
  *
  * Revision 0 is the table with which the cluster began (bootstrap.c). Later revisions come from slot 0's state or from
  * another node (announce.c), and the newest revision wins. Each node stores its copy under a separate key, so that a
@@ -224,7 +224,8 @@ static void copy_row_to_peer(const struct node *node, const struct members_row *
     copy_text(peer->zone, sizeof(peer->zone), row->zone);
     peer->state = row->state;
 
-    /* A member is awaited if it was added, but has not connected yet. Revision 0 has no added members. */
+    /* A member is awaited if it was added to the cluster, but has not connected yet, so that its row has no
+     * incarnation. Revision 0 lists only the members with which the cluster began, so none of its rows is awaited. */
     peer->is_awaited = table->revision != 0 && row->incarnation == 0;
     peer->slots = count_slots(table, row);
 }

@@ -91,15 +91,16 @@ static uint64_t count_from_before_start(const struct group *group)
     return group->last_at_start > group->base.index ? group->last_at_start - group->base.index : 0;
 }
 
-/* Estimates samples for the log that existed at startup. Reads up to ESTIMATED_SAMPLES of its entries, evenly
- * spaced, and uses their times and sizes. */
+/* After a restart there are no samples, so the age and the size of the existing log are unknown. Estimates the samples
+ * from up to ESTIMATED_SAMPLES evenly spaced entries, instead of reading the whole log. */
 static void estimate_samples(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
 
-    /* add_sample copies the running total log_bytes, so the total must be built up in the order of the log. So far it
-     * counts only the entries appended since the start, which come last. Set their bytes aside until the end. */
+    /* Each sample needs the size of the log up to its entry, which add_sample takes from upkeep->log_bytes. So count
+     * log_bytes up from 0 while going through the old entries. Its present value is the size of the entries appended
+     * since the restart, and is added back at the end. */
     uint64_t appended_bytes = upkeep->log_bytes;
     upkeep->log_bytes = 0;
     add_sample(upkeep, group->base.index, /* time_ms */ 0); /* the time of the base is unknown */
@@ -341,16 +342,18 @@ static uint64_t min_entries_to_remove(const struct group *group, bool is_urgent)
     return MIN(options->log_min_keep / 4 + 1, (uint64_t)NODE_COMPACT_MIN_ENTRIES);
 }
 
-/* Takes a sample if one is due, and starts a compaction if enough entries can go. */
+/* Keeps the slot's Raft log from growing forever: decides how many old entries can be removed, and starts a compaction
+ * if there are enough. Also saves the commit index, for use after a restart. */
 void group_log_each_second(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
 
-    /* This is not part of the compaction, but is due once a second too. */
     group_log_save_commit(group);
 
-    /* Two kinds of entries must go even if the options would keep them: those that keep the oldest log file from being
-     * deleted when the files are too large, and those up to a damaged entry. 0 means that there are none. */
+    /* In two cases, entries must be removed even if the log_* options would keep them:
+     * - The log files are too large. The slot's entries in the oldest file must go, so that the file can be deleted.
+     * - An entry is damaged. It must go, together with all entries before it.
+     * must_go_through is the index of the last such entry, or 0 in neither case. */
     raft_index must_go_through = vacate_oldest_file(group);
     if (group_log_has_damaged(group))
         must_go_through = MAX(must_go_through, upkeep->damaged_index);
@@ -368,14 +371,14 @@ void group_log_each_second(struct group *group, uint64_t time_ms)
     sample_applied(group, time_ms);
     end_installs_if_log_too_large(group);
 
-    /* The entries through `target` should go. Those through `to` can go now, and blocked_by says what needs the
-     * rest. */
+    /* The log should be removed up to `target`. But entries must stay while they are not applied, or an install needs
+     * them. In that case, `removable` is lower than `target`, and blocked_by names the reason. */
     const char *blocked_by;
     raft_index by_options = target_by_options(group, time_ms);
     raft_index target = MAX(must_go_through, by_options);
-    raft_index to = limit_to_removable(group, target, &blocked_by);
+    raft_index removable = limit_to_removable(group, target, &blocked_by);
     uint64_t min_entries = min_entries_to_remove(group, /* is_urgent */ must_go_through != 0);
-    bool has_begun = start_compaction(group, to, min_entries);
+    bool has_begun = start_compaction(group, removable, min_entries);
 
     /* If enough entries should have gone, but something keeps them, report that as overdue work. */
     bool is_overdue = !has_begun && target >= group->base.index + min_entries;
@@ -503,8 +506,8 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
 
 /* ---- an operator's request ------------------------------------------------------------------- */
 
-/* Carries out this replica's part of an operator's NODE_CALL_COMPACT. Computes the index to compact through, and
- * queues the call. group_log_run_compact_calls does the compaction, and ends the call. */
+/* Handles an operator's request to compact the slot's log on this node. Computes the last index to remove, and queues
+ * the request (`call`). group_log_run_compact_calls removes the entries, and answers the request. */
 static void compact_replica(struct group *group, struct node_call *call)
 {
     /* The operator can spare the newest `keep` applied entries, and all after through_index (0: not given). */
@@ -523,8 +526,8 @@ static void compact_replica(struct group *group, struct node_call *call)
 
     list_append(&upkeep_of(group)->compact_calls, &call->priv.link);
 
-    /* Removed entries stay on the disk until the log's files are replaced. Request that even if this call finds nothing
-     * to remove, because earlier compactions may have left such entries. */
+    /* The bytes of removed entries stay on the disk until the log's files are replaced. Ask for new files even if this
+     * call has nothing to remove, because the old files may hold entries that earlier compactions have removed. */
     disk_renew_log(group->node);
     group_log_run_compact_calls(group);
 }
