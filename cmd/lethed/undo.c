@@ -155,7 +155,8 @@ static void print_channel(struct channel channel)
     print_sanitized(channel.id);
 }
 
-/* Prints why the undo has left a group of messages deleted. "Also asked for" refers to their deletion. */
+/* Prints why the undo has left a group of messages deleted. In the output, "asked for by X" means that X has requested
+ * the deletion of these messages. */
 static void print_reason(const struct msg_kept *kept)
 {
     switch (kept->reason) {
@@ -176,12 +177,14 @@ static void print_reason(const struct msg_kept *kept)
         print_sanitized(kept->job);
         break;
     case MSG_KEPT_EDITED:
-        /* The backups have only the text that the edit has replaced, which must not come back. */
+        /* The messages were backed up, then edited, then deleted. The backups have only the text from before the edit,
+         * and restoring that text would revert the edit. */
         printf("edited after the last backup from before the delete");
         break;
     case MSG_KEPT_NAME_USED:
-        /* The messages could return only into a new channel with the same name. But a later request for that name may
-         * cover them too, or has taken their place. */
+        /* The messages of a forgotten channel can return only into a new channel with the same name. But that name was
+         * used again: a later request to delete or forget it may be meant for the old messages too, or imported
+         * messages conflict with their numbers or times. */
         printf("the channel was forgotten, and its name was then deleted, forgotten or imported into");
         break;
     case MSG_KEPT_SHORT_LOG:

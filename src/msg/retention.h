@@ -36,11 +36,13 @@ struct msg_due {
 };
 
 typedef void msg_on_due(void *arg, uint32_t slot, const struct msg_due *due);
-/* Lets the retention scheduler learn which channels may need an earlier check. Calls on_due for each queued
+/* The retention scheduler plans when to check each channel for expired messages. A change such as a lower limit can
+ * make messages expire sooner than planned, so it queues a notification. This function calls on_due for each queued
  * notification, and empties the queue. If on_due is NULL, the notifications are discarded.
  *
- * A notification is queued after the rows of its change are written. Queueing begins with the first call.
- * An empty channel id stands for all channels of a slot whose rules have changed.
+ * A change is already in the store when its notification is queued. Nothing is queued before the first call of this
+ * function. A notification with an empty channel id means that the slot's rules have changed, and concerns all its
+ * channels.
  * Thread: one at a time. */
 void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg);
 

@@ -107,8 +107,8 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->vote = boot->vote;
     raft_log_init(&raft->log, boot);
 
-    /* Normally the node continues at its stored applied index. But an unfinished install or damage can leave that index
-     * beyond the end of the log. The node then continues at log.floor, which in this case is the last entry. */
+    /* An unfinished install or disk damage can leave the stored applied index beyond the end of the log. In that case,
+     * lower it to the log's last index. raft_log_init has already put that index in log.floor. */
     bool is_applied_beyond_log = boot->applied > boot->last;
     raft->applied = is_applied_beyond_log ? raft->log.floor : boot->applied;
     raft->handed = raft->applied;
@@ -295,7 +295,8 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
                                                        [RAFT_HEARTBEAT] = RAFT_HEARTBEAT_REPLY,
                                                        [RAFT_INSTALL] = RAFT_INSTALL_REPLY};
 
-    /* Only the kinds in the table get a refusal. A node in amnesia does not answer vote requests at all (R19). */
+    /* The table has the requests that ask for a vote or keep a follower up to date. Other outdated packets,
+     * such as replies, are dropped. A node in amnesia does not answer vote requests at all (R19). */
     uint8_t kind = replies[packet->kind];
     if (kind == 0)
         return ERR_IGNORED;

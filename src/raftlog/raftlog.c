@@ -413,7 +413,7 @@ static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct 
     if (log->first_write.count == 0) /* no slot is in use, but the first write needs a record */
         record_put_bounds(&log->first_write, /* slot */ 0, &(struct raftlog_bounds){0});
     record_put_end(&log->first_write);
-    fill_cut_counts(log, &log->first_write.records);
+    fill_cut_counts(log, &log->first_write.records); /* completes the header of each record */
 
     /* Choose the size of the file. Begin with the normal size, and double it until it is at least needed_bytes. Then,
      * while the disk lacks the space, halve it, as long as the half is large enough and is a whole number of pages. */
@@ -746,11 +746,12 @@ static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *
     return new_chunks_count;
 }
 
-/* For a move, which reads the oldest segment in pieces of CHUNK_BYTES (chunks): loads the chunks in [from, to) into
- * `data` with a single read, and points each chunk at its bytes. Returns the number of bytes read.
+/* Reads a part of the oldest segment into `data` with one disk read, so that a move need not read each entry
+ * separately. `chunks` has one element for every CHUNK_BYTES of the segment. Reads chunks[from] to chunks[to - 1], and
+ * points each of them at its bytes in `data`. Returns the number of bytes read.
  *
- * Returns 0 if the read fails. The move then reads these entries one by one. That can still succeed, because the bad
- * part of the disk may hold none of them. */
+ * Returns 0 if the read fails. The move then falls back to one read for each entry that it needs, which may avoid the
+ * bad part of the disk. */
 static size_t read_run(struct raftlog *log, struct segment_chunk *chunks, size_t from, size_t to, uint8_t *data)
 {
     const struct segment *oldest = &log->segments[0];

@@ -110,11 +110,14 @@ MUST_USE enum err raftlog_read(struct raftlog *log, uint32_t slot, uint64_t inde
 /* ---- size ----------------------------------------------------------------------------------- */
 uint64_t raftlog_bytes(struct raftlog *log);       /* total size of the files, without the one kept for reuse */
 uint64_t raftlog_index_bytes(struct raftlog *log); /* memory that the index of the entries uses */
-/* Returns the range of generations whose data may still be on disk, so that the caller can tell when removed entries
- * are really gone. Both results are 0 if there are no files.
+/* Returns the oldest and newest generation whose bytes may still be on disk, or 0 for both if there are no files. A
+ * generation is the number (1, 2, 3 and so on) that a file gets whenever the log begins to fill it.
  *
- * Each file gets the next generation (1, 2, 3 and so on) when the log begins to write to it. A file that is reused, or
- * kept for reuse, may still hold bytes from its first use. So *ret_oldest counts it with its first generation. */
+ * This tells the caller when removed entries are really gone: if they were removed while *ret_newest was 7, their bytes
+ * are gone once *ret_oldest is above 7.
+ *
+ * A file that is reused, or kept for reuse, may still hold old bytes. If the file of generation 3 is reused as
+ * generation 9, *ret_oldest therefore stays at most 3. */
 void raftlog_get_generations(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_newest);
 /* Returns the index of the slot's last entry in the oldest file, so that the caller can free that file by compacting
  * or moving the slot's entries. Returns 0 if the slot has no entry there. Also returns 0 if there is little to gain:

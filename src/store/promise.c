@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The promise file detects that the disk has lost acknowledged data. A log can lose its end unnoticed, because its
- * checksums cannot distinguish a lost end from a normal one. A node that has lost acknowledged entries or its vote
- * would violate Raft. So this separate file stores each slot's "promise": the term, the vote and the highest
- * acknowledged position. Each start compares the log with the promises. For the same reason, the file has the number of
- * the last write batch that was synced to RocksDB's write-ahead log.
+/* Reads and writes the promise file, with which a starting node detects that its disk has lost acknowledged data.
+ *
+ * A Raft log that has lost its last writes still has valid checksums, and just looks shorter. But a node that forgets
+ * acknowledged entries or its vote violates Raft. So this separate file stores each slot's "promise": the term, the
+ * vote and the highest acknowledged position. Each start compares the log with the promises. RocksDB's write-ahead log
+ * can lose its end in the same way, so the file also has the number of the last batch that was synced to that log.
  *
  * The file has a header, and one page for every 16 slots. A page has three places in the file. Each place holds one
  * numbered version of the page, called a record. A write always goes to the place that has neither the newest nor
@@ -23,9 +24,8 @@
  * file never promises more than the log contains. If the file is damaged, nothing shows that the log is complete, so
  * the error is the same as for a log that has lost its end: ERR_LOG_TOO_SHORT.
  *
- * A power cut can lose the promises that are not synced yet. The cover lets the next start judge that risk. Its boot id
- * shows whether the machine has rebooted at all. Its flag "was behind" says that the log already lacked promised
- * entries at the previous start, so that this old loss is not taken for a new one.
+ * A power cut can lose the promises that are not synced yet, and a loss in the log could then go unnoticed. The field
+ * "cover" has what the next start needs to judge that risk: see struct promise_cover and detect_hidden_loss.
  *
  * Terms: A *slot* is a shard of the channels, with a Raft log of its own. A *row* is here the promise of one slot.
  * The *incarnation* is a random number that identifies the data directory. The *cover* says up to which point of the

@@ -330,8 +330,8 @@ static enum err parse_literal(struct parser *p, struct jvalue *ret)
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
                             struct jvalue **last_child)
 {
-    /* Values deeper than node_depth get no node, and are only validated. parent is NULL if it is that deep itself. Then
-     * the child is too deep as well, so the code after this early return always has a parent. */
+    /* A value deeper than node_depth is only validated, and gets no node. So `parent` can be NULL, but only if the
+     * child is too deep as well. */
     if (parent != NULL)
         parent->count++;
     if (depth > p->node_depth)

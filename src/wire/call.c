@@ -82,7 +82,7 @@ static void response_fields(struct codec *codec, struct call_response *response)
     codec_u64(codec, &response->leader, WIRE_NODE_ID_MAX); /* the node to call instead, or 0 */
     codec_u64(codec, &response->served_by, WIRE_NODE_ID_MAX);
     codec_check(codec, response->err != OK || response->served_by != 0);
-    CODEC_NUMBERS(codec, &response->applied_index);
+    CODEC_NUMBERS(codec, &response->applied_index);          /* how far served_by has applied the slot's Raft log */
     codec_block(codec, &response->text, WIRE_WHY_MAX_BYTES); /* the error message */
     codec_block(codec, &response->result, call_max_body_bytes());
 }

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Admin routes that compact Raft logs or remove old records from delete logs ("collect"), in one slot or in all, a few
- * slots at a time. If a slot fails, the others continue, and `failed` in the reply lists it with its error. Also the
- * routes that force a full copy of a slot and that show the configuration.
+/* The HTTP routes with which an administrator maintains slots, under /v1/admin:
+ * - log:compact removes applied entries from Raft logs.
+ * - delete-log:collect removes old records from delete logs.
+ * - slots/{slot}:full-sync replaces one node's copy of a slot.
+ * - config shows the node's options.
+ *
+ * The first two work on one slot, or on all slots, a few at a time. If a slot fails, the others continue, and `failed`
+ * in the reply lists the slot with its error.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log and leader. To compact a Raft log is to remove its
  * applied entries. The delete log has a record of each delete in a slot; its floor is the log index up to which
@@ -139,9 +144,10 @@ static void start_operation(struct request *req, struct slot_operation *operatio
     start_batch(req);
 }
 
-/* POST /v1/admin/log:compact: removes applied entries from the Raft log of one slot, or of all. `through_index` is the
- * last entry to remove; it stays 0 if the client sets no such limit. `keep` is the number of newest entries that stay
- * in any case. */
+/* POST /v1/admin/log:compact: removes applied entries from Raft logs. The JSON body has three optional fields:
+ * - slot: compact only this slot, instead of all slots.
+ * - through_index: remove no entry after this index. Without the field, operation->through_index is 0 (no limit).
+ * - keep: leave at least this many of the newest entries. */
 void compact_log_run(struct request *req)
 {
     struct why why = {.err = OK};

@@ -513,8 +513,9 @@ static bool is_in_round(const struct feed *feed)
     return feed->calls_count > 0;
 }
 
-/* The stream's callback, which runs whenever the client can take more data. Writes the next part, or waits for the
- * READs of a round or for changes. These waits need no `next` handler, because this function runs again afterwards. */
+/* Writes the next part of the stream. The HTTP server calls this function whenever the client can take more data. If
+ * there is nothing to write, the function starts to wait, either for the READs of a new round or for a slot to change.
+ * The server calls it again when the wait ends. */
 static enum stream_next write_next_part(struct request *req)
 {
     struct feed *feed = req->stream_state;
@@ -765,6 +766,7 @@ void feed_run(struct request *req)
         return;
     }
 
+    /* Both arrays have room for all slots. In `interests`, wait_for_changes lists the slots that it waits for. */
     feed->lanes = arena_zero(&req->arena, feed->cursor.slot_count * sizeof(*feed->lanes));
     feed->interests = arena_alloc(&req->arena, feed->cursor.slot_count * sizeof(*feed->interests));
     feed->round_slots_max = ROUND_SLOTS;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Applies RULES, which replaces the retention rules and legal holds of a slot, and DROP_TTLS, which removes rows
- * from the ttl index. Also queues notifications for this node's retention scheduler (node/upkeep/expiry.c).
+/* Supports the automatic deletion of old messages. The retention scheduler (node/upkeep/expiry.c) decides when to check
+ * a channel for such messages, and this file notifies it of changes. This file also applies two commands: RULES
+ * replaces the retention rules and legal holds of a slot, and DROP_TTLS removes rows from the ttl index.
  *
  * No row stores when a channel is due for a retention check: the scheduler on the leader keeps that in memory. The
  * scheduler is notified of the few changes that can make a channel due earlier: a message with a ttl, a message in

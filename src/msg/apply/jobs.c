@@ -659,8 +659,8 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
     if (err != OK || targets.jobs.count == 0)
         return err;
 
-    /* A command that ends the job reads more rows (end_job). Make the same reads here, with a copy of the job that is
-     * never stored. The first job is enough: only UNBLOCK concerns several, and it ends none. */
+    /* Only a command that ends a job, and so changes its state, reads more rows. Such a command has exactly one target
+     * job. Repeat the reads of end_job here. Changing `job` is harmless, because it is a copy that is never stored. */
     struct row_delete_job *job = &targets.jobs.rows[0];
     enum delete_job_state state = next_state(job->state, command->step);
     if (state == job->state)

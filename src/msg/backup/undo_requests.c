@@ -117,8 +117,9 @@ static void add_demand(struct later_records *later, struct delete_demand demand,
         (struct later_demand){demand, {.log_index = record->log_index, .erases = record->origin.erases}};
 }
 
-/* Adds what a delete record says about a channel to `later`: the seqs that it has edited or deleted, and its demand.
- * is_undone: the undo takes this record back. */
+/* Before the undo brings a message back from a backup, it must know what happened to the message after that backup.
+ * `later` collects this for one channel. This function adds one record of the delete log that is newer than the backup.
+ * is_undone says whether the undo takes this record's delete back. */
 static void add_later_record(struct later_records *later, const struct row_delete_record *record, bool is_undone)
 {
     if (delete_is_edit(&record->origin)) {
@@ -126,8 +127,8 @@ static void add_later_record(struct later_records *later, const struct row_delet
         return;
     }
 
-    /* Two questions are asked later about a deleted message. `removers` tells which record has removed it: the first
-     * one that covers its seq. `not_undone` tells whether a record that is not undone covers it too. */
+    /* Several deletes can cover the same message. `removers` gets all deletes, to find the one that has removed the
+     * message. `not_undone` gets only the deletes that stay in force, each of which keeps the message deleted. */
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         const struct claim claim = {record->ranges[i], record->log_index, is_undone, record->origin.erases};
         claims_add(&later->removers, claim);
@@ -135,10 +136,10 @@ static void add_later_record(struct later_records *later, const struct row_delet
             claims_add(&later->not_undone, claim);
     }
 
-    /* A retention limit deletes the oldest messages of a channel, but its record lists only those that still existed.
-     * For example, if an undone delete has removed 1 to 5, and the limit then 6 to 9, the limit wants 1 to 5 gone too.
-     * So treat the record as a demand for everything up to 9. This does not hold for a message whose own time to live
-     * (ttl) has run out, which says nothing about older messages. */
+    /* A record can ask for more than its ranges. Suppose that a client has deleted seqs 1 to 5, and a retention limit
+     * (on age, number or size) has then deleted 6 to 9. The limit would have deleted the older 1 to 5 too, so undoing
+     * the client's delete must not bring them back. So treat the limit's record as a demand to delete everything up to
+     * 9. The expiry of a message's own time to live (ttl) is excluded, because it says nothing about older messages. */
     struct delete_demand demand = record->origin.demand; /* last_seq is 0 if the record has no demand */
     bool is_by_limit = delete_is_by_retention(&record->origin) &&
                        !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
@@ -311,7 +312,9 @@ static bool job_covers_message(const struct row_delete_job *job, const struct ro
     return !ended_before_removal && is_old_enough && message_id_log_index(message->message_id) < job->log_index;
 }
 
-/* Appends the jobs that `range` selects from an index of jobs to undo->other_jobs, except those that are undone. */
+/* Collects delete jobs that stay in force, and so may keep messages deleted. Reads the stored jobs that `range`
+ * selects, such as all running jobs, and appends them to undo->other_jobs. Skips the jobs that the user has asked to
+ * undo (undo->named_jobs). */
 static enum err append_other_jobs(struct msg_merge *merge, struct job_range range, struct why *why)
 {
     struct undo *undo = merge->undo;

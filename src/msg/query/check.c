@@ -553,8 +553,8 @@ static enum err check_index_row_count(struct row_check *check, struct store_iter
 /* Adds the records of the delete log to the digest. Checks that no record is too old or too new to exist. */
 static enum err check_delete_log(struct row_check *check, const struct slot_state *state, struct why *why)
 {
-    /* kept_count counts the records at or below the floor. Such records can exist because those of deletes by clients
-     * may be kept longer than the others. The slot stores this count too, and the two must agree. */
+    /* If a client has requested a delete, its record may be kept even after the floor has passed it. The slot stores
+     * the number of records at or below the floor. Count them again, to verify that number. */
     uint64_t kept_count = 0;
     enum err err = OK;
     struct store_iter *iter = store_iter_delete_log(check->store, check->snapshot, check->slot, /* channel */ NULL,

@@ -160,8 +160,9 @@ static enum err choose_candidates(struct step *step)
     for (; err == OK && step->work < STEP_WORK && window_has_row_of_channel(sweep); step->work++) {
         struct window_row *sender = window_pop(&sweep->window);
 
-        /* An idle row may be removed only if it was marked at or before the log index removable_index. That index is
-         * the same for the whole channel and costs a read, so find it when the first idle row turns up. */
+        /* An idle row must stay until the deletes of its user's messages have left the delete log and all files. This
+         * has happened for the rows that were marked idle up to the log index removable_index. Finding that index costs
+         * a read, so do it only once, at the first idle row. */
         if (sender->row.is_idle && !has_removable_index) {
             err = senders_find_removable(view_rows(&step->view), &step->state, &removable_index);
             has_removable_index = true;

@@ -259,8 +259,9 @@ void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task
     }
 }
 
-/* Removes the group's runs from the next job, and releases their payloads. Their entries stay in the array unused,
- * so that the other runs keep their positions. */
+/* Keeps the next disk job from applying the group's entries, because they have been parked, or because the replica's
+ * state is about to be replaced. Removes the group's runs from the job, and releases the payloads of their entries. The
+ * gaps in apply->entries are not closed, because the other runs refer to that array by position. */
 static void drop_runs(struct group *group)
 {
     struct disk_apply *apply = &group->node->disk->filling->apply;
@@ -552,7 +553,7 @@ void disk_report(struct node *node)
         struct group *group = &node->groups[i];
         if (!group_is_alone(group)) {
             report_to_core(group, may_lead_now(node), space_free_mb(node));
-            group_mark_dirty(group);
+            group_mark_dirty(group); /* makes the event loop process the core's reaction */
             continue;
         }
 
@@ -671,17 +672,17 @@ static void watch_race(struct node *node)
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 
-/* Raises the alarm slow_disk while reads are *late*: some work has waited long for them. oldest_ms is the longest
- * current wait. Late reads alone do not make the node give up leading, because they can be late on all nodes at
- * once, and then none would lead.
+/* Raises the alarm slow_disk when some work has waited too long for a disk read (a *late* read). oldest_ms is the
+ * longest current wait. The node keeps leading its slots, because the other nodes may be just as slow.
  *
- * After NODE_READ_CALM_MS without late reads, ends the alarm. A node that was outrun may then lead again. */
+ * After NODE_READ_CALM_MS without late reads, ends the alarm. Also clears is_outrun, so that a node which has avoided
+ * leading because it read more slowly than the others may lead again. */
 static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;
     if (disk->is_slow) {
-        /* A write or read has hung recently, so update_is_slow has raised the same alarm and will end it. Clear the
-         * flags, so that the last branch below does not end the alarm too early. */
+        /* The disk has a worse problem: a write or read has hung recently. is_slow already makes the node avoid
+         * leading, and update_is_slow raises and ends the same alarm. So leave both tasks to that function. */
         disk->has_late_read_alarm = disk->is_outrun = false;
     } else if (oldest_ms > NODE_READ_LATE_MS) {
         disk->last_late_read_ms = node->now_ms;

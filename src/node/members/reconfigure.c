@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes each slot's Raft configuration until it fits the member table. The slot's leader does one step at a
- * time:
+/* Moves the replicas of slots between nodes, for example after a node has joined the cluster. The member table says
+ * which nodes should hold each slot. The slot's leader changes the Raft configuration to match, one step at a time:
  *
  *   1. It adds new nodes as learners. They count in no quorum and are brought up to date by log or
  *      install. From then on the slot keeps the records of deletes that they need.
@@ -225,8 +225,13 @@ static bool may_change_config(const struct group *group, const struct raft_statu
     return is_established && !is_changing && group->place.count > 0;
 }
 
-/* Asserts that the configuration `next` is safe. Each new voter must be in the place and complete, and the member table
- * must have its incarnation. If there is a new voter, a majority of all voters must be complete. */
+/* Asserts that the leader may safely propose the configuration `next`. For each node that becomes a voter:
+ * - The member table must assign the slot to the node (group->place).
+ * - The table must have the node's incarnation. Otherwise another data directory could vote under the node's id.
+ * - The node's replica must be complete.
+ *
+ * If any node becomes a voter, a majority of the voters in `next` must be complete too, so that the slot can go on
+ * committing entries. */
 static void assert_is_safe(const struct group *group, const struct raft_status *status, const struct raft_config *next)
 {
     const struct raft_config *config = &status->config;
@@ -346,7 +351,7 @@ void reconfigure_each_second(struct node *node)
 
         struct raft_status status;
         raft_status(group->raft, &status);
-        update_reliance(group, &status);
+        update_reliance(group, &status); /* records whether this node has the slot's only complete copy */
         if (!may_change_config(group, &status))
             continue;
 

@@ -140,8 +140,11 @@ static void handle_answer(struct group *group, const struct node_call *call)
 
     struct raft_pos commit;
     if (!is_confirmed(group, call, &commit)) {
-        /* The leader has denied the removal if it has refused (ERR_CONFLICT), or if is_confirmed has rejected its
-         * answer (OK). Any other error means that no leader has answered, which changes nothing. */
+        /* There are three ways to get here:
+         * - ERR_CONFLICT: the leader has said no.
+         * - OK: the leader has said yes, but cannot be relied on, for example because its member table differs from
+         *   ours.
+         * - Any other error: no leader has answered. This is not a denial. */
         bool is_denied = call->err == OK || call->err == ERR_CONFLICT;
         if (is_denied)
             set_removal(group, REMOVAL_NONE);
@@ -391,13 +394,13 @@ void removal_each_second(struct node *node)
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
 
-        /* A replica that awaits its removal may get no more entries, and so keeps messages that were deleted since.
-         * Report that in the metrics as overdue work, with the reason "moving". NULL ends the report. */
+        /* A replica that awaits its removal may get no more log entries, so it may still hold messages that the other
+         * nodes have deleted. While that is so, the metrics show overdue work with the reason "moving". */
         bool misses_deletes = is_removable(group) && is_stale(group);
         owed_set(&slot->stale, node->now_ms, misses_deletes ? "moving" : NULL);
 
-        /* The usual case: the slot belongs here, or has no data here. This also ends the removal after a cancelled
-         * move. */
+        /* Usually there is nothing to remove: the slot belongs on this node, or has no data here. Reset the state, in
+         * case a removal had begun and the slot's move was then cancelled. */
         if (!is_removable(group)) {
             slot->removal = REMOVAL_NONE;
             continue;
