@@ -98,8 +98,8 @@ void raft_log_init(struct raft_log *log, const struct raft_boot *boot)
     raft_index applied = MIN(boot->applied, boot->last);
     log->floor = MAX(applied, log->base.index);
 
-    /* Add the sizes of the entries above the floor. push_sum appends after log->last, so log->last is set back to
-     * the floor, and grows to its real value again. If `boot` gives no sizes, the entries count as empty. */
+    /* Add the sizes of the entries that are not applied yet. push_sum stores the size of the entry after log->last, so
+     * log->last serves as the position here. The loop leaves it at boot->last again. */
     log->last = log->floor;
     for (raft_index i = log->floor; i < boot->last; i++) {
         push_sum(log, boot->sizes == NULL ? 0 : boot->sizes[i - log->floor]);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects the entries, packets and results of the next update, and hands them to the driver in raft_take_update. If
- * that update writes to disk, its ticket (the sequence number of the write) will be raft->seq + 1.
+/* The output of the Raft module, which does no I/O itself. This file collects the entries to write, the packets to send
+ * and the results to report. raft_take_update returns them as one batch, called an update. If the next update writes to
+ * disk, its ticket (the sequence number of the write) will be raft->seq + 1.
  *
  * Terms:
  * - The driver (src/node) does all I/O for this module. An update is its next work: entries to write, packets to
@@ -299,8 +300,8 @@ static struct raft_pos promised_pos(const struct raft *raft)
 
 void raft_take_update(struct raft *raft, struct raft_update *ret_update)
 {
-    /* Events only set these two flags, and the work is done here, once per update. For example, ten proposals since the
-     * last update can then go to a peer in one APPEND. */
+    /* First create the APPEND packets for the peers, and list the peers that need an install. This work is put off
+     * until now to batch it: ten entries added since the last update can then go to a peer in one APPEND. */
     if (raft->replicate_wanted)
         replicate_all(raft);
     if (raft->installs_due)
@@ -310,7 +311,7 @@ void raft_take_update(struct raft *raft, struct raft_update *ret_update)
     struct raft_update update = {.term = raft->term,
                                  .vote = raft->vote,
                                  .commit = raft->commit,
-                                 .promised = promised_pos(raft), /* the driver records it to detect lost writes */
+                                 .promised = promised_pos(raft), /* how far the log must reach after a restart */
                                  .truncate_from = out->truncate_from,
                                  .entries = out->entries,
                                  .packets = out->packets,

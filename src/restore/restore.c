@@ -123,7 +123,8 @@ static enum err read_feature_level(struct store *store, struct store_value *valu
     return err;
 }
 
-/* Checks the cluster and the feature level of a data directory. */
+/* Checks a source that is a data directory. It must be from the same cluster as the other sources, and this build must
+ * be able to read its format (its feature level). */
 static enum err begin_directory(struct restore *restore, const struct restore_source *source, struct why *why)
 {
     const struct store_identity *identity = store_identity(source->store);
@@ -563,7 +564,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
                       struct restore_report *ret, struct why *why)
 {
     assert(restore->phase == RESTORE_SURVEYING); /* this is the first call: files are read only once */
-    assert(target->seq_margin > 0);              /* channels must skip the seqs used after the backup */
+    assert(target->seq_margin > 0);              /* a gap that avoids reusing the seqs of lost messages */
 
     const struct restore_options *options = &restore->options;
     struct fill fill = {.restore = restore, .stores = stores, .target = target, .report = ret};
@@ -585,8 +586,9 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     if (ret->known_ms == UINT64_MAX) /* every slot is empty or outdated */
         ret->known_ms = known_ms_of_outdated_slots(restore, ret);
 
-    /* Each slot has its own copy of what concerns the whole cluster: delete jobs, blocked users and retention rules. A
-     * slot from an older source may lack the latest of these. msg_spread brings all slots up to date. */
+    /* Each slot has its own copy of the cluster's delete jobs, blocked users and retention rules. A slot that was
+     * backed up earlier than the others may lack the latest of these, so msg_spread gives all slots the same ones.
+     * jobs_known_ms says how recent each slot's source is, which shows the jobs that the slot has missed. */
     if (err == OK)
         err = msg_spread(stores->result, jobs_known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 

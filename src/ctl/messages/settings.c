@@ -231,8 +231,9 @@ static int check_against_existing_take(struct ctl_setting *setting, json_t *exis
     if (setting->already_exists)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
 
-    /* The setting is new. If other lines of the input have failed, the user will import them again, and the setting
-     * could delete their messages. So refuse it for now. A dry run sets nothing, and may go on. */
+    /* The setting is new. Limits and rules delete messages, so they are set only after all messages are imported. If
+     * other lines have failed, the user has yet to import those again, so refuse the setting for now. A dry run sets
+     * nothing, and may go on. */
     if (setting->has_failed_lines && !setting->is_dry_run)
         return refuse(setting, OTHER_LINES_FAILED);
     return CTL_OK;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that add, drain and remove nodes, and that show or replan the placement of slots. A change is stored
- * and answered with 202. It is complete when the placement reports all slots as settled.
+/* The HTTP routes with which an operator adds, drains and removes nodes, and sees or changes which nodes hold which
+ * data. A change is answered with 202 once it is stored. The data moves afterwards, and the change is complete when all
+ * slots are settled.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log and leader. The member table lists the nodes and
  * the slots that each one should hold; the leader of slot 0 changes it, and each change raises its revision. The
@@ -145,9 +146,9 @@ void nodes_add_run(struct request *req)
         send_change(req, &change);
 }
 
-/* Parses and starts any change except adding a node. To drain, undrain or remove a node, req->number is the node id
- * from the path. A change of the whole cluster (PLAN, FINALIZE) is about no node, but must still carry a valid id, so
- * the caller has set req->number to this node's id. */
+/* Parses and starts a request to change the cluster, other than adding a node. req->number is the id of the node to
+ * drain, undrain or remove. Some changes, such as finalizing an upgrade, concern no particular node. They must still
+ * carry a valid id, so the caller sets req->number to this node's id. */
 static void parse_and_send_change(struct request *req, enum node_member_what what)
 {
     struct node_member_change change = {.what = what, .id = (node_id)req->number};

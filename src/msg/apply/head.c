@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The cache of channel heads.
+ * Caches the latest state of channels (their *heads*), so that appending a message usually needs no read.
  *
  * A head is the state of a channel that an append needs: the last seq, the last timestamp and the running totals. The
  * heads of recently used channels are in memory, so that an append reads no row. Other heads are loaded from the
@@ -112,8 +112,8 @@ static enum err head_read_error(const struct head *head, enum err err, const cha
 /* Fills head from the channel row. If there is none, head->exists stays false. */
 static enum err load_row(struct msg *msg, struct head *head, struct why *why)
 {
-    /* The row has two slices: `retention` (the settings for expiry) and `skipped` (seqs that were never used). After
-     * an error the caller frees head->row.skipped, so head->row is set only when no error can follow. */
+    /* Read into a local variable. After an error the caller frees head->row.skipped, which therefore must not be left
+     * pointing into the read buffer, msg->value. */
     struct row_channel row;
     enum err err = store_get_channel(msg->store, msg->snapshot, head->slot, head->channel, &msg->value, &row);
     if (err == ERR_NOT_FOUND) {
@@ -129,7 +129,8 @@ static enum err load_row(struct msg *msg, struct head *head, struct why *why)
     head->exists = true;
     head->row_hash = row_channel_hash(head->slot, head->channel, &head->row);
 
-    /* The slices of the row point into msg->value, which the next read overwrites. So the head keeps copies. */
+    /* Two byte strings of the row, `retention` and `skipped`, point into msg->value, which the next read overwrites. So
+     * the head keeps copies. */
     if (head->row.retention.len != 0)
         memcpy(head->retention, head->row.retention.data, head->row.retention.len);
     head->row.retention.data = head->retention;
@@ -286,16 +287,16 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
     assert_in_tests(index >= head->row.log_index); /* of two versions, the higher index marks the newer */
     assert_in_tests(head->last_seq >= head->row.last_seq);
     assert_in_tests(head->row.deleted_count <= head->last_seq);
-    assert_in_tests(head->row.first_deleted_end <= head->row.deleted_count); /* that range starts at seq 1 */
+    assert_in_tests(head->row.first_deleted_end <= head->row.deleted_count); /* seqs 1..first_deleted_end are deleted */
     assert_in_tests(head->row.edited_count <= head->last_seq - head->row.deleted_count);
 
     if (head->exists) {
         slot_digest_sub(slot, head->row_hash);
     } else {
         head->exists = true;
-        /* Give the new channel a number that identifies it in its slot without its name. The number has the layout
-         * of a message id: the log index, and a counter below ENTRY_MESSAGES_MAX. One entry can create that many
-         * channels, and the counter tells them apart. */
+        /* Give the new channel a number that is unique in its slot. message_id_of is used only to pack two values into
+         * that number: the log index, and a counter that tells apart the channels created by the same entry. An entry
+         * creates at most ENTRY_MESSAGES_MAX channels, so the modulo causes no duplicates. */
         head->row.number = message_id_of(/* slot */ 0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
         slot->state.channels++;
         slot->state_changed = true;

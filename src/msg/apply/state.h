@@ -241,8 +241,8 @@ static inline struct slot slot_for_reading(uint32_t id)
 void heads_init(struct msg *msg);
 void heads_done(struct msg *msg);
 
-/* Returns the cached head of a channel, or loads it. A channel that does not exist has a head too, without `exists`.
- * The pointer stays valid until the entry ends. */
+/* Returns the cached head of a channel, or loads it. For a channel that does not exist, it returns a head whose
+ * `exists` is false. The pointer stays valid while the current log entry is being applied. */
 MUST_USE enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret,
                            struct why *why);
 /* Whether the head of the channel is in the cache, and the channel exists. Reads no row. */

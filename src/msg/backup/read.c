@@ -179,14 +179,15 @@ static bool includes_record(const struct msg_backup *backup, const struct row_de
            (record->channel.id.len == 0 && map_find_u64(backup->maybe_forgotten, record->trace.number) != NULL);
 }
 
-/* Adds the next jobs of a differential backup to the chunk, until it is full. */
+/* Adds the next delete jobs to the chunk of a differential backup, until the chunk is full. A job is identified by its
+ * log index. select_jobs has stored the indexes of the jobs to send in backup->job_indexes, as sorted ranges. */
 static enum err add_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
     struct chunk_writer *writer = &backup->writer;
     const struct ranges *jobs = &backup->job_indexes;
     for (;;) {
-        /* The cursor has the log index of the last job that was sent. Take the next one in the set. */
+        /* writer->at.number is the log index of the last job sent. Find the next higher index in the ranges. */
         size_t i = ranges_first_ending_from(jobs, writer->at.number + 1);
         if (i == jobs->count)
             break;

@@ -430,8 +430,9 @@ static int compare_highest_first(const void *a, const void *b)
     return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
 }
 
-/* Fills one page of a list of jobs that still need something: UNAPPLIED, PARTIAL, OPEN or HELD. It collects candidates
- * from the indexes, sorts them into the order of the list, and reads their rows until the page is full. */
+/* Fills one page of a list of jobs whose work is not complete everywhere, such as the jobs that some replica has not
+ * applied, or those that a legal hold has stopped (see enum msg_jobs_list). These jobs can be spread over several
+ * indexes of the store. So collect and sort all candidates first, and then read their rows until the page is full. */
 static enum err list_outstanding(struct job_page_search *listing)
 {
     struct job_source source = listing->source;

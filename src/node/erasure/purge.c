@@ -336,9 +336,9 @@ static void choose_working_pass(struct node *node)
     struct purge *purge = node->purge;
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
 
-    /* Urgent passes must not starve the routine pass, so it has priority for a while after each of them. If its last
-     * step has ended (entered_ms) before that time was over, it gets another step before a new urgent pass is
-     * planned. */
+    /* A series of urgent passes could starve the routine pass. So each urgent pass, when it ends, reserves the time
+     * until routine_priority_until_ms for the routine pass. entered_ms is when the routine pass last paused. If
+     * reserved time was still left then, the routine pass runs another step before any new pass is planned. */
     bool routine_has_priority = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_priority_until_ms;
 
     /* What is due is found by scan_slots, once a second. So plan passes only once after each scan. */
@@ -507,7 +507,8 @@ static void assert_files_are_clean(const struct node *node, const struct pass *p
     }
 }
 
-/* Adds the new purged indexes of the pass's slots to the next disk job, with a sync. */
+/* Begins the last stage of a pass, when the deleted bytes are gone from the files. For each slot of the pass, it queues
+ * a write that records up to which log index the slot is purged, and since when (clean_ms). */
 static void start_save(struct node *node, struct pass *pass)
 {
     assert_files_are_clean(node, pass);
@@ -518,7 +519,7 @@ static void start_save(struct node *node, struct pass *pass)
             purged_index_save(&node->groups[i], part, pass->clean_ms);
     }
 
-    disk_add_task(node, NODE_DISK_WRITE, &pass->save); /* calls save_done when they are durable */
+    disk_add_task(node, NODE_DISK_WRITE, &pass->save); /* calls save_done when the writes are durable */
     disk_want_sync(node);
     enter_state(node, pass, PASS_SAVING, /* blocked_by */ NULL);
 }

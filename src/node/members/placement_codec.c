@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the bodies of membership calls: a requested change, and the placement of slots that is
- * returned as a plan or as progress. Each ..._fields function both writes and reads its value, see base/codec.h.
+/* Encodes and decodes an operator's request to change the nodes of the cluster, and the answer to it, so that both can
+ * be sent between nodes. The answer says which data must move, or how much has moved. Each ..._fields function both
+ * writes and reads its value, see base/codec.h.
  *
  * Terms:
  *   - call: a request to the cluster, which may be sent on to another node.
@@ -164,16 +165,16 @@ static struct node_placement *placement_of(const struct members *from, const str
     add_nodes(ret, from, to);
     add_moves(ret, from, to);
 
-    /* Two different tables make a plan, in which no move has started: if 3 of 16 slots must move, 13 are settled. In a
-     * table that has never changed (revision 0), all slots are settled; the same formula gives that, because there are
-     * no moves. Otherwise use the caller's count. */
+    /* Count the settled slots. No slot has moved yet if the change is only planned (from != to), or if the table has
+     * never changed (revision 0). Then exactly the slots that need no move are settled. */
     bool is_before_any_move = from != to || to->revision == 0;
     ret->settled = is_before_any_move ? progress->slots - ret->moves_count : progress->settled;
 
-    /* The progress of an operation is a pair of numbers: the slots that it must move, and how many of them are done. */
+    /* Report the latest operation, with the number of slots that it must move, and how many of them are done. */
     ret->operation = operation_of(&to->operation, to->operation.moves_count, progress->moves_settled);
 
-    /* Earlier operations keep no list of their moves, so their progress is counted over all slots. */
+    /* The table also has a history of earlier operations, but no longer knows which slots they moved. So report the
+     * counts of the whole cluster as the progress of each. */
     ret->earlier_count = to->earlier_count;
     for (uint32_t i = 0; i < to->earlier_count; i++)
         ret->earlier[i] = operation_of(&to->earlier[i], progress->slots, progress->settled);

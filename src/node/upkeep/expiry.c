@@ -618,9 +618,10 @@ void expiry_each_second(struct node *node)
         if (schedule->term != 0 && (!leads_healthy_slot(group) || schedule->term != group->term))
             discard_slot(expiry, i);
 
-        /* Record for the metrics why a leader cannot delete expired messages, or clear the reason (NULL). Even a
-         * healthy slot has the reason "damaged" after a step has met damaged rows (at damage_ms). Such rows are read
-         * again every DAMAGE_RETRY_MS, so the damage counts as gone if no step has met it for twice that time. */
+        /* The metrics show why a leader cannot delete expired messages. Set that reason, or clear it (NULL).
+         *
+         * report_damage also sets a reason, whenever a step reads a damaged row. The read is retried every
+         * DAMAGE_RETRY_MS, so a leader clears the reason only if no damage was reported for twice that time. */
         if (is_leader && !leads_healthy_slot(group))
             owed_set(&schedule->blocked, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGE_RETRY_MS)
