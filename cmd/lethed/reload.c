@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements reload.h. A reload validates the configuration, tokens and TLS certificates before it applies any of
- * them. Then node_tune, http_tune and log_set apply the new values; node.stop_timeout is read when the node stops.
+/* Reloads the configuration, the tokens and the TLS certificates while the daemon runs. A reload validates all of them
+ * before it applies any.
  *
  * Terms: A set is files that are valid only together: the tokens file, the TLS files of HTTP, or the TLS files of
  * the cluster. Its stamp is a hash of their inodes, sizes and change times, so a new stamp means that a file has
@@ -156,10 +156,11 @@ static enum err poll_set(struct running *running, enum file_set set, struct why 
     if (watch->changes_in_a_row == 0)
         return load_and_stamp_set(running, set, why);
 
-    /* The files are still changing, so wait for the next poll. That needs no alarm, except in two cases:
-     * - An earlier version of the files was invalid. Its alarm must last until a valid version is loaded.
-     * - The files change at every poll, so they would never be loaded.
-     * A successful load makes the two stamps below equal. They differ once the caller has logged a failure. */
+    /* The files are still changing, so wait for the next poll. Return an error meanwhile in only two cases:
+     * - The last attempt to load the files has failed. Returning OK would end the alarm about that failure.
+     * - The files have changed at many polls in a row, so they may never be loaded.
+     *
+     * logged_failure_stamp is the stamp of the files that last failed. A successful load resets it to loaded_stamp. */
     bool has_failed_since_load = watch->logged_failure_stamp != watch->loaded_stamp;
     if (has_failed_since_load || watch->changes_in_a_row > CHANGES_IN_A_ROW_MAX)
         return why_set(why, ERR_BUSY, "the files are still changing");
@@ -261,10 +262,9 @@ void reload(struct running *running)
 
     setup_log(running->config);
 
-    /* swap_in_and_apply has exchanged the reloadable options between `loaded` and running->config. So `loaded` now has
-     * both things that log_changes compares with the values in use:
-     * - before: the old values of the reloadable options, such as the log level.
-     * - configured: the new values of the options that need a restart, such as the data directory. */
+    /* `loaded` is passed twice, because swap_in_and_apply has left a mix of old and new values in it:
+     * - A reloadable option, such as the log level, was swapped with running->config. `loaded` has the old value.
+     * - An option that needs a restart, such as the data directory, was not swapped. `loaded` has the new value. */
     log_changes(/* before */ &loaded, /* after */ running->config, /* configured */ &loaded);
     update_config_view(running, &loaded);
     config_done(&loaded);

@@ -84,8 +84,8 @@ static enum err tally_statement(const struct certificate_statement *statement, s
     return OK;
 }
 
-/* Checks that every slot concerned has the same statement from a majority of its voters. If the statements differ in
- * the number of voters, the highest one counts. */
+/* Checks, for each slot that the certificate covers, that the members agree on the results (such as the number of
+ * deleted messages), and that a majority of the slot's voters have signed. */
 static enum err check_majorities(const struct certificate *certificate, struct why *why)
 {
     struct slot_tally tallies[SLOTS_MAX] = {{.first = NULL}};
@@ -133,7 +133,7 @@ static enum err check_total(const struct jvalue *document, const struct certific
 {
     const struct jvalue *total = jvalue_find(document, "total");
     bool is_single_delete = certificate->parts[0].statement.job == NULL;
-    if (is_single_delete) /* there is nothing to sum up. The error text states the rule that the document breaks */
+    if (is_single_delete) /* it concerns only one slot, so "total" must be absent */
         return total == NULL ? OK : why_set(why, ERR_BAD_FORMAT, "the certificate of a delete has no 'total'");
 
     struct buf expected = BUF_INIT;

@@ -101,7 +101,8 @@ void net_peer_free(struct net_peer *peer);
 void net_peer_update(struct net_peer *peer, const struct net_member *member);
 /* Begins to connect to the peer, as soon as the loop runs. */
 void net_peer_start(struct net_peer *peer);
-/* Discards the peer's known incarnation, start counter and nonce, closes all connections with it, and reconnects. */
+/* Forgets how the peer has identified itself, closes all connections with the peer, and reconnects. Called when the
+ * earlier handshakes are outdated: the peer has another data directory, or this node has a new identity. */
 void net_peer_reset(struct net_peer *peer);
 /* Attaches an accepted link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
  * lane. Also reconnects this node's own links to the peer if needed, and reports the peer as down or up. `version` is

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Iterators. All of them have a lower and an upper bound, so they never scan deleted rows
- * outside their range. Decoded rows refer to the memory of the engine; nothing is copied or
- * allocated per row. A row with a wrong checksum ends the iteration like an error of the engine.
- * store_iter_done returns the error.
+/* Iterators, which read a range of the store's rows one by one. Each has a lower and an upper bound, so it never scans
+ * deleted rows outside its range. Decoded rows point into the memory of the engine. A row with a wrong checksum, or an
+ * error of the engine, ends the iteration, and store_iter_done returns the error.
  *
  * Terms:
  * - A *slot* is a shard of the channels, with a Raft log of its own.

@@ -150,7 +150,9 @@ static void set_bounds(uint32_t slot, struct job_range range, struct store_key *
     *upper = *lower;
     key_end_of_prefix(upper);
 
-    /* The entries with one name and number differ only in their log index, from 0 to UINT64_MAX. */
+    /* An index sorts its entries by a search value, and then by the job's log index. The search value is a name (of a
+     * blocked user) or a number (such as the hash of a job id). JOB_RANGE_AT selects the entries with the value in
+     * `range`, whatever their log index. JOB_RANGE_AFTER selects the entries with a higher value. */
     if (range.extent == JOB_RANGE_AT) {
         key_job_entry(lower, slot, index, range.name, range.number, 0);
         key_job_entry(upper, slot, index, range.name, range.number, UINT64_MAX);

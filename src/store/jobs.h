@@ -84,9 +84,10 @@ struct store_iter *store_iter_delete_jobs(struct store *store, const struct stor
 struct store_iter *store_iter_delete_jobs_before(struct store *store, const struct store_snapshot *snapshot,
                                                  uint32_t slot, uint64_t log_index);
 
-/* When a job ends, its row is written again without the names of users and channels, but the old version stays in the
- * files. This adds such rows to a purge: those of the ended jobs that have changed after purged_index, the log index
- * that earlier purges have reached. If they are many, it adds the indexes of the jobs too.
+/* Adds the rows of recently ended jobs to `purge`. When a job ends, its row is rewritten without the names of users and
+ * channels. But the old version, with the names, stays in the files until the row is purged.
+ *
+ * Jobs that last changed at or before the log index purged_index are skipped, because earlier purges have covered them.
  * Errors: as store_visit_jobs */
 MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot,
                                        uint64_t purged_index);

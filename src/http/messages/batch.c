@@ -194,9 +194,11 @@ static void assign_part(struct batch_request *batch, struct message_input *item,
     uint32_t table_index = find_table_index(batch, item->channel);
     uint16_t part_index = batch->part_table[table_index];
 
-    /* `part_index` is the newest part of the message's channel, and normally the message joins it. But if an
-     * expected_last_seq is not met, its whole part fails. So a message with that condition gets a new part, which is
-     * closed to later messages. An atomic batch needs no such split, because it fails as a whole anyway. */
+    /* Normally the message joins the newest part of its channel, `part_index`. But an unmet expected_last_seq fails a
+     * whole part. So a message with that condition gets a part of its own, which is closed to later messages.
+     *
+     * An atomic batch is not split: only its first message may have the condition, and all messages must fail
+     * together. */
     bool stands_alone = item->has_expected_last_seq && !batch->is_atomic;
     bool starts_new_part = part_index == NO_INDEX || batch->parts[part_index].is_closed || stands_alone;
     if (starts_new_part) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The index of users. It has a "user row" for each pair of a user and a channel in which that user has written.
+ * Maintains the index of users, which lets a delete job find the channels with messages of a user. The index has a
+ * "user row" for each pair of a user and a channel in which that user has written.
  *
  * The first message of a user in a channel writes the user row. Two caches spare later messages the lookup:
  * `user_filter` has hashes of the (channel, user) pairs whose row exists and is not idle, and `known_users` has the
@@ -88,8 +89,10 @@ static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct cha
         memcpy(key + len, from_uid.data, from_uid.len);
     len += from_uid.len;
 
-    /* The secret key keeps clients from making collisions. The epoch lets users_clear_caches empty the filter at once:
-     * after it is raised, no stored hash matches any more. The filter is optional. */
+    /* If there is a user_filter, it provides the seed:
+     * - filter->key is a secret number, so that clients cannot choose names whose hashes collide.
+     * - filter->epoch is a counter that users_clear_caches increments. All pairs then get new hashes, so the hashes in
+     *   the filter no longer match, as if the filter had been emptied. */
     const struct user_filter *filter = msg->user_filter;
     uint64_t seed = filter == NULL ? 0 : filter->key + atomic_load(&filter->epoch);
     return hash128_of(bytes_of(key, len), seed);
@@ -252,8 +255,9 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     if (from_uid.len == 0 || !head->exists || was_just_handled(msg, head, from_uid))
         return OK;
 
-    /* Usually it is enough to know from the filter that the row exists. But while a job of the user runs,
-     * user_update_row must compare the row's log index with that of the job, so the row itself is needed. */
+    /* A hit in user_filter means that the row exists, which is usually all that matters. The exception is a sender
+     * whose messages a job is deleting. That job may remove the user rows that are older than the job, so
+     * user_update_row needs the row's log index, which the filter does not have. */
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     if (running_job_index(msg, slot, from_uid) == 0 && filter_has(msg, hash)) {
         set_just_handled(msg, head, from_uid); /* user_update_row has nothing to write */
@@ -262,8 +266,8 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     if (find_known(msg, hash) != NULL)
         return OK;
 
-    /* If the open batch removes user rows or marks them as idle, the store still has their old state. Write that batch
-     * before reading. */
+    /* The two numbers are equal if the open batch may have changed user rows without caching the changes, for example
+     * by removing rows. Write the batch first, or the read below could return an outdated row. */
     enum err err = OK;
     if (msg->users_uncached_batch_no == msg->batch_no)
         err = msg_apply_flush(msg, why);

@@ -35,8 +35,9 @@ static inline bool job_covers_whole_users(const struct row_delete_job *row)
 {
     return row->selection.before_ms == 0;
 }
-/* Lists the user rows that a job selects: those of its users in its channels that were last written before the job
- * began. Appends the user_row_id of each to `ids`, as le64. Stops after count_max of them. */
+/* Appends to `ids` the user_row_id (as le64) of each user row that the delete job selects, up to count_max rows. A row
+ * is selected if its user and its channel match the job, and the row was last written before the job began. A job that
+ * ends uses this list to record which rows it leaves behind. */
 MUST_USE enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *job,
                                      uint32_t count_max, struct buf *ids, struct why *why);
 /* Removes the user rows of a finished job's users, for the selected channels in which they have written nothing since

@@ -720,8 +720,8 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
         if (err != OK || row.slot >= msg->slot_count)
             break;
 
-        /* An edited message replaces its old version, and a deleted range removes the index rows of the edited messages
-         * inside it. The merge reads these rows too. If this fails, the prefetch below is still tried. */
+        /* Edits cause extra reads in the merge. For an edited message, the merge reads the old version. For a deleted
+         * range, the merge looks up which messages in the range were edited. */
         bool is_edited = row.family == STORE_MESSAGES && row.message.edit.log_index != 0;
         if (row.family == STORE_DELETED || is_edited)
             err = prefetch_edits(msg->store, &row, &value);

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Queries about the delete log, which has a record for each delete and edit. Above the slot's floor (a log index),
- * the log is complete. At or below the floor, only the records of requested deletes can remain. They have a second
- * floor, which may be lower. struct floor has both.
+ * Answers queries about the delete log, which has a record for each delete and edit.
+ *
+ * Old records are removed over time. A slot's floor (struct floor) says up to which log index they may be gone. It has
+ * a separate limit for the records of requested deletes, which can be kept longer.
  *
  * Terms:
  * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
@@ -133,8 +134,8 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
 enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index, uint64_t max,
                          struct msg_deletes_sum *ret, struct why *why)
 {
-    /* Stepping over removed records is slow, so use the floor to begin after them. This needs no snapshot: if the floor
-     * rises meanwhile, the loop only begins earlier than necessary. */
+    /* The oldest records have been removed, up to the floor. Begin the scan after them, because the database is slow to
+     * step over removed rows. */
     struct floor floor;
     enum err err = slot_read_floor(msg->store, /* snapshot */ NULL, slot, &floor, why);
     if (err != OK)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads the delete jobs of a slot and its blocked users, and finds what the slot has not proven yet. A slot can keep
- * hundreds of thousands of jobs, so every query goes through an index (store/jobs.h), or reads a limited number.
+ * Answers queries about the delete jobs and the blocked users of a slot. Also finds the deletes that are not yet known
+ * to be complete on all nodes. A slot can keep hundreds of thousands of jobs, so every query uses an index
+ * (store/jobs.h), or reads a limited number of jobs.
  *
  * Terms:
  * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
@@ -33,10 +34,14 @@ enum { EXAMINED_MAX = 2000 };
  * looks for such deletes until it has passed this many records of others. */
 enum { OTHERS_AFTER_CANCEL_MAX = 16 };
 
-/* Brings the counts in *item up to date for a running or cancelled job. The job's row can lag behind its deletes, so
- * this adds the later ones from the delete log. It also raises item->last_index, the log index that consumers must
- * confirm. cancel_index is UINT64_MAX to read the whole rest of the log, or the log index at which the job was
- * cancelled, to stop soon after that. */
+/* Brings *item, which was made from the row of a running or cancelled job, up to date. The row is not rewritten for
+ * each delete of the job, so this counts the newer deletes in the delete log.
+ *
+ * Also raises item->last_index. A consumer that has read the change feed up to that log index must have learned of
+ * every deleted message of the job.
+ *
+ * The scan ends shortly after cancel_index, the log index at which the job was cancelled. Pass UINT64_MAX to scan to
+ * the end of the delete log. */
 static enum err add_uncounted_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
 {
     uint64_t counted_index = job_counted_index(item->log_index, item->last_index);
@@ -58,9 +63,8 @@ static enum err add_uncounted_deletes(struct job_source source, uint64_t cancel_
             item->messages += record->deleted_count;
             item->last_index = record->log_index;
         } else if (item->state == DELETE_JOB_RUNNING) {
-            /* This record is not a delete of the job. But it may have removed messages of the job's selection before
-             * the job reached them. A consumer learns only from this record that they are gone, so it must confirm this
-             * record too. */
+            /* Another delete, such as an expiry, may have removed some of the job's messages before the job reached
+             * them. Only this record would tell consumers about those messages, so last_index must include it. */
             item->last_index = record->log_index;
         }
     }
@@ -70,8 +74,8 @@ static enum err add_uncounted_deletes(struct job_source source, uint64_t cancel_
     if (err == OK)
         err = slot_read_state(source.store, source.snapshot, source.slot, &state, /* why */ NULL);
 
-    /* The job began at item->log_index. If the floor is above that, records from the job's lifetime may be gone, and
-     * the loop has missed them. To be safe, consumers must confirm everything up to the floor. */
+    /* Records up to the floor may be gone from the delete log. If the job began (item->log_index) below the floor, the
+     * loop may have missed records that would have raised last_index. So raise last_index to the floor. */
     if (err == OK && state.floor.index > item->log_index)
         item->last_index = MAX(item->last_index, state.floor.index);
     return err;
@@ -293,7 +297,8 @@ static enum err list_running(struct job_page_search *listing)
     return err;
 }
 
-/* Whether a job that was found for the current page really belongs to the list that the query asks for. */
+/* Returns whether the job passes the query's filters: the name of the operator, if one is given, and the condition of
+ * the requested list (query->list). */
 static bool belongs_to_list(struct job_page_search *listing, const struct row_delete_job *row)
 {
     const struct msg_jobs_query *query = listing->query;

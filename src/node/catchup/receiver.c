@@ -806,8 +806,8 @@ void receiver_on_durable(struct group *group, struct raft_pos target)
     STAT_ADD(node, recoveries_total, 1);
     STAT_ADD(node, full_syncs_total, is_full);
 
-    /* is_diverged tells other threads that the rows are wrong. That is still so only if the replica remains in
-     * quarantine, which a full install ends, but a delta does not. */
+    /* is_diverged keeps an alarm active while the replica has wrong rows. A full install has replaced all rows and
+     * ended any quarantine, so the alarm ends here. After a delta, a quarantine and its alarm continue. */
     atomic_store(&group->is_diverged, group_is_quarantined(group));
 
     log_info("node", "catch-up done: this replica equals the leader",

@@ -72,12 +72,12 @@ bool node_attested_decode(struct bytes answer, struct arena *arena, struct certi
     if (!codec_is_done(&codec))
         return false;
 
-    /* Some fields were decoded into other members of `attested`, in a form that suits the codec. Put them into the
-     * statement. */
+    /* The codec cannot fill the statement's C strings and pointers directly, and has left their values in
+     * `attested`. */
     *ret = attested->part;
     ret->statement.cluster = arena_string(arena, attested->cluster);
     ret->statement.build = arena_string(arena, attested->build);
-    ret->statement.job = attested->job.id.len == 0 ? NULL : &attested->job; /* a delete has an empty job */
+    ret->statement.job = attested->job.id.len == 0 ? NULL : &attested->job; /* NULL: about a single delete */
     ret->statement.slots = attested->slots;
     ret->statement.slots_count = attested->slots_count;
     return true;

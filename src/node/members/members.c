@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts and stops the parts of src/node/members, and calls them at each tick and once a second.
+/* The entry points of src/node/members, which manages the nodes that belong to the cluster. This file creates and frees
+ * the module's state, and runs its periodic work.
  *
  * Terms:
  *   - slot: a shard of the data, with its own Raft group (struct group).
@@ -23,8 +24,12 @@ enum err members_boot(struct node *node, struct why *why)
     node->may_be_former_replica = members_may_be_former_replica;
     membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
 
-    /* Read the cluster identity first, because the table depends on whether this node is blank. The last two steps
-     * read stored reasons not to serve: a conflict after a restore, a removal, or an outdated data directory. */
+    /* bootstrap_boot reads which cluster this node belongs to, if any. table_boot needs that to set up the member
+     * table.
+     *
+     * An earlier run may have recorded that this node must refuse requests, for example because the node was removed
+     * from the cluster. restored_boot and rejection_boot read such records, so that a restart does not end the
+     * refusal. */
     enum err err = bootstrap_boot(node, why);
     if (err == OK)
         err = table_boot(node, why);

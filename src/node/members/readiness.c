@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides whether this node is ready. A node is ready if no other node would serve better: it knows the leaders, and
- * its replicas are up to date, so that a rolling update may stop the next node. An election, or a slot without a
- * majority, affects all nodes alike, and so makes no node unready. The node uses only its own state, and sends no
- * request.
+/* Decides whether this node reports itself as ready at /readyz. A ready node knows the leaders and has up-to-date
+ * replicas, so it can serve clients, and a rolling update may stop the next node. A problem that affects all nodes
+ * alike, such as an election, makes no node unready, because no other node would serve clients better. The decision
+ * uses only this node's own state.
  *
  * The measure for a replica is its age: the time since it last had applied all committed entries. Unlike a number of
  * entries, the age does not grow with the load. It does grow while the replica has no leader, because this node
@@ -84,8 +84,9 @@ static bool slot_lacks_majority(const struct group *group)
     return up_count <= voters_count / 2 && !is_cut_off(group->node);
 }
 
-/* Whether the slot makes this node unready because of its leader: this node knows none, but another node may, and
- * would serve clients better. Also records in leader_known_ms when this node last knew a leader. */
+/* Returns true if this node knows no leader of the slot, although other nodes may know one. This node is then unready,
+ * because the others would serve clients better. Also updates leader_known_ms, the last time at which this node knew a
+ * leader. */
 static bool may_have_missed_leader(struct group *group)
 {
     const struct node *node = group->node;
@@ -151,10 +152,11 @@ static bool is_behind(const struct group *group, uint64_t max_age_ticks)
     const struct node *node = group->node;
     bool has_ever_caught_up = node->membership->has_ever_caught_up; /* at any time since this node started */
 
-    /* A slot that is moving here has no complete replica here yet. Normally this node stays ready nevertheless.
-     * Otherwise, removing a node would make all others unready at once, because they all receive its slots. The
-     * exception is a node that has not caught up since its start: it may have been made a voter without knowing it yet,
-     * so the slot may depend on it. */
+    /* The slot is assigned to this node, but this node is not one of its voters yet.
+     * - Normally this node stays ready. When a node is removed, its slots move to all other nodes, and those must not
+     *   all become unready at once.
+     * - Just after a start, this node's list of voters may be outdated, and the slot may already need this node's vote.
+     *   So the slot counts as behind until this node has caught up once. */
     bool is_moving_here = members_has(&group->place, node->options.id) && !raft_is_voter(group->raft, node->options.id);
     if (is_moving_here)
         return !has_ever_caught_up;
@@ -169,8 +171,9 @@ static bool is_behind(const struct group *group, uint64_t max_age_ticks)
     if (group->state != REPLICA_NORMAL || status.amnesia || status.installing)
         return true;
 
-    /* If the slot has no majority, nothing is committed, and its replicas grow old on all nodes alike. That is no
-     * excuse for a node that has not caught up since its start, because it may lack entries that the others have. */
+    /* While most voters of the slot are down, nothing is committed, and the replicas age on all nodes alike. So ignore
+     * the age then, but only if this node has caught up since its start. Otherwise this node may still lack entries
+     * that were committed while it was down. */
     bool is_old_on_all_nodes = has_ever_caught_up && slot_lacks_majority(group);
     return status.stale_ticks > max_age_ticks && !is_old_on_all_nodes;
 }

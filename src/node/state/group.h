@@ -153,8 +153,8 @@ void group_mark_stats_stale(struct group *group);
  * group_release_payloads drops the references. */
 void group_keep_payload(struct group *group, struct blob *payload);
 void group_release_payloads(struct group *group);
-/* Keeps a copy of the packet until the disk write that it depends on (packet->wait_seq) is durable. Drops it if
- * NODE_HELD_MAX packets wait. */
+/* Queues a copy of a Raft packet that must not be sent before disk write number packet->wait_seq is durable. For
+ * example, a vote must be on disk before it is sent. Drops the packet if the queue is full. */
 void group_hold(struct group *group, const struct raft_packet *packet);
 
 /* Appends to config_rows the log index of a configuration that is stored on disk. */
@@ -163,7 +163,8 @@ void group_add_config_row(struct group *group, raft_index index);
 const struct raft_progress_status *group_find_progress(const struct raft_status *status, node_id id);
 
 enum { GROUP_NODES_MAX = 2 * RAFT_MEMBERS_MAX };
-/* Lists each node of the slot's Raft configuration once: voters, outgoing voters and learners. Returns their number. */
+/* Writes the ids of all nodes in the slot's Raft configuration to ret, without duplicates, and returns their number.
+ * While the configuration changes, this includes both the old and the new members. */
 uint8_t group_list_nodes(const struct group *group, node_id ret[GROUP_NODES_MAX]);
 
 #endif

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates the state of the maintenance tasks, and runs them once a second. upkeep.h has the overview.
  *
- * Some tasks make commands, such as deletes of expired messages, and first have them checked here. If a command in
- * the Raft log needs a damaged row, the replica stops applying entries until another replica repairs it. A slot's
- * only voter has no such replica, so it must not propose such a command.
+ * This file also checks the commands that the tasks want to add to a Raft log, such as deletes of expired messages. A
+ * command that needs a damaged database row blocks the log until another replica has repaired the row. If this node is
+ * the slot's only voter, no repair would come, so the check refuses the command.
  *
  * Terms: A *slot* is a shard of the channels, with its own Raft log. A *group* is this node's state for one slot. */
 #include <stdlib.h>
