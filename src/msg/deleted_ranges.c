@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds messages and deleted ranges, at a cost that does not depend on how much was deleted.
+ * Searches a channel in which deletes have left gaps, for example for the last message at or before a given seq. The
+ * cost of a search does not depend on how much was deleted.
  *
  * Until a compaction, RocksDB keeps each removed row and its tombstone, and an iterator steps over them one by one. So
  * no search here uses an iterator to cross deleted seqs. The deleted ranges give the seq of the next message, and the
@@ -60,8 +61,9 @@ enum err rows_find_newest(struct channel_rows rows, struct store_value *scratch,
 {
     uint64_t first_new_seq = rows.row->last_seq + 1;
     /* The messages from first_new_seq on are "new": none of them is deleted. A reverse iterator finds the last one. But
-     * RocksDB's reverse iterator also reads ahead to the previous row, even outside its bounds. With two or more new
-     * messages, that row is close by. With fewer, it can lie behind any number of tombstones.
+     * RocksDB then also looks for the row before that message, even outside the iterator's bounds. With two or more new
+     * messages, it finds that row at once. With fewer, it may have to step over the tombstones of all deleted messages,
+     * which is slow.
      *
      * So in a channel with deletes, first test whether a second new message exists. If not, read the first directly. */
     if (rows.row->deleted_count > 0) {

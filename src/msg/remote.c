@@ -35,7 +35,7 @@ static void page_query_fields(struct codec *codec, struct msg_page_query *query)
 /* A query for one page of the list of a slot's channels. */
 static void channels_query_fields(struct codec *codec, struct msg_channels_query *query)
 {
-    /* The type -1 means all types, so the type is sent plus 1. */
+    /* The channel type is 0 to 255, or -1 for all types. Add 1 to send it as an unsigned number. */
     uint32_t type = (uint32_t)(query->type + 1);
     codec_u32(codec, &type, UINT8_MAX + 1);
     if (codec_is_reading(codec))
@@ -160,7 +160,7 @@ static void feed_progress_fields(struct codec *codec, struct feed_progress *prog
 /* A query for the next events of a slot's change feed: the stream of its new messages, edits and deletes. */
 static void feed_query_fields(struct codec *codec, struct feed_query *query)
 {
-    /* The type -1 means all types, so the type is sent plus 1. */
+    /* The channel type is 0 to 255, or -1 for all types. Add 1 to send it as an unsigned number. */
     uint32_t type = (uint32_t)(query->filter.type + 1);
     codec_u32(codec, &type, UINT8_MAX + 1);
     if (codec_is_reading(codec))

@@ -20,8 +20,9 @@ struct net_tls;
 MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *node_name,
                                struct net_tls **ret_tls, struct why *why);
 void net_tls_close(struct net_tls *tls); /* after all sessions were freed; tls may be NULL */
-/* Reads the files again, for new sessions. An error changes nothing. An expired certificate is refused if the
- * current certificate is still valid. Any thread may call it, but only one at a time. */
+/* Reads the certificate, key and CA files again, and uses them for new connections. After an error, the old ones stay
+ * in use. It is an error to replace a valid certificate with an expired one. Any thread may call it, but only one at a
+ * time. */
 MUST_USE enum err net_tls_reload(struct net_tls *tls, struct why *why);
 uint64_t net_tls_expiry_s(struct net_tls *tls); /* when this node's certificate expires, as Unix time */
 bool net_tls_has_expired(struct net_tls *tls);  /* this node's certificate, or that of its authority */

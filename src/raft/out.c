@@ -190,8 +190,7 @@ static void clear_outbox(struct outbox *out)
 
 /* ---- entries to apply ------------------------------------------------------------------------- */
 /* Returns the last entry that is ready to be applied: it is committed, and durable on this node (R10). Returns
- * raft->handed if the driver can get no entry now. Otherwise hand_out_entries decides how many of the ready entries
- * fit into apply_max_bytes. */
+ * raft->handed, which means "nothing new", if the driver must not get another entry now. */
 static raft_index last_ready_to_apply(const struct raft *raft)
 {
     raft_index last_ready = raft->commit;

@@ -254,9 +254,11 @@ enum err raft_transfer(struct raft *raft, node_id to);
  * Errors: ERR_NOT_LEADER; ERR_BAD_PARAMETER; ERR_TRANSFERRING during a transfer of the leadership; ERR_CONFIG_PENDING
  * if an earlier change may still be running; ERR_IGNORED if target has the current members */
 enum err raft_change_config(struct raft *raft, const struct raft_config *target);
-/* Makes the leader request a full install of the peer. Errors: ERR_NOT_LEADER; ERR_IGNORED if an install is running or
- * the peer is not a member; ERR_BUSY if the other voters alone are not a majority that has all committed entries. With
- * two voters they never are, so make the peer a learner first. */
+/* Call this on the leader to have all of a peer's rows replaced by a full install. Errors:
+ * - ERR_NOT_LEADER.
+ * - ERR_IGNORED: the peer is not a member, or its install is already running.
+ * - ERR_BUSY: without the peer, no majority of the voters has all committed entries. This is always so if the peer is
+ *   one of two voters. In that case, make it a learner (a member without a vote) first. */
 enum err raft_order_install(struct raft *raft, node_id peer);
 void raft_persisted(struct raft *raft, uint64_t seq); /* all tickets up to seq are durable */
 /* Reports that the entries up to index are applied. Ignored during an install, which replaces the state. */

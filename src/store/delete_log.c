@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Delete records, and the two indexes that are written and removed with them. A *delete record* says which messages
- * one delete has removed from a channel, when and why. It is identified by its *log index*, the number of the
+/* Stores and searches the history of deletes: the delete records, and two indexes on them. A *delete record* says which
+ * messages one delete has removed from a channel, when and why. It is identified by its *log index*, the number of the
  * delete's entry in the Raft log of the channel's slot (shard). A *seq* is the number of a message in its channel.
  *
  * The first index lists the records of a channel. The second maps a seq to the records that delete it. The ranges of
@@ -80,9 +80,8 @@ static uint64_t visit_seq_index_rows(struct store_batch *batch, uint32_t slot, c
         return 1;
     }
 
-    /* The index serves to find the record that has deleted a seq, so it leaves out a record that is not a note but has
-     * deleted nothing. An example is an erasure (a request to remove the bytes from the files at once) of messages that
-     * were already deleted. */
+    /* Any other record is indexed only to answer "which record has deleted this seq?". A record that has deleted no
+     * message is never the answer, so it needs no rows. */
     if (row->deleted_count == 0)
         return 0;
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends many messages in one request. The messages of one slot form a "group", which is sent as one APPEND command.
- * A command has one "part" per channel, in the order of the request. A message with expected_last_seq (it is stored
- * only if that is the channel's last seq) starts a new part, because the condition applies to a whole part.
+/* Handles a batch: an HTTP request in which a client sends many messages to be stored. The messages of one slot form a
+ * "group", which goes to that slot as one APPEND command. A command has one "part" per channel, in the order of the
+ * request. A message with expected_last_seq (it is stored only if that is the channel's last seq) starts a new part,
+ * because the condition applies to a whole part.
  *
  * A message with invalid contents fails alone, unless the batch is atomic: then all messages are stored, or none. If
  * the JSON itself is invalid, the whole request is refused and nothing is sent. Everything is therefore parsed

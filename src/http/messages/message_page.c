@@ -213,8 +213,8 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     if (position_parse(cursor.name, req->channel, &state->previous_position, /* why */ NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
-    /* With CURSOR_DESCENDING or CURSOR_NEWEST, the pages go from new messages to old ones. Within a page, the order is
-     * descending with the first flag, and ascending with the second. */
+    /* With either flag, the pages go from new messages to old ones. For the seqs 1 to 4, CURSOR_DESCENDING gives the
+     * pages [4, 3] and [2, 1], and CURSOR_NEWEST gives [3, 4] and [1, 2]. */
     state->next_seq = cursor.numbers[CURSOR_NEXT];
     struct msg_page_query *query = &state->query;
     bool goes_down = cursor.numbers[CURSOR_FLAGS] != 0;

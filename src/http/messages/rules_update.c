@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes the retention rules and legal holds in slot 0, and copies them to all other slots (rules_update.h).
+/* Carries out a request to change the retention rules, which delete old messages, or the legal holds, which protect
+ * messages from deletion. The change is stored in slot 0, and then copied to all other slots (rules_update.h).
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. Slot 0 has the authoritative rules, and their
  * revision rises with each change. A proposal is the command that asks slot 0 to store the next revision. The
@@ -123,9 +124,10 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
         update->counted.held_messages += answer.rules.held_messages;
         update->counted.channels += answer.rules.channels;
 
-        /* Save where the slot's next query must continue: at the channel `next` and, among that channel's messages with
-         * a time to live, at ttl_place. An empty channel id means that the slot is done, and makes the next slot start
-         * at its beginning. The id is freed with the answer, so it is copied to update->next_id. */
+        /* An answer may cover only a part of the slot. Save where the next query must continue: `next` is the channel,
+         * and ttl_place is the place within that channel. If the channel id is empty, the slot is done.
+         *
+         * The id's bytes are freed with `arena` below, so keep a copy in update->next_id. */
         struct channel next = answer.rules.next;
         update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
         update->counted.ttl_place = answer.rules.ttl_place;

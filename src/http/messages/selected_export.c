@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Exports the messages that a selector matches as NDJSON: slot by slot, and within a slot by channel. Each line
- * has a cursor, which continues the export after that line. The last line has the totals of the whole export, so
- * that clients detect an incomplete one.
+/* Streams messages from many channels to a client as NDJSON, for example all messages of one sender. The export goes
+ * slot by slot, and within a slot by channel. Each line has a cursor, which continues the export after that line. The
+ * last line has the totals of the whole export, so that clients detect an incomplete one.
  *
  * Terms: A selector (struct selection) chooses messages in many channels, by sender, channel and time. A slot is a
  * shard of the channels, with its own Raft log. A replica is a node's copy of a slot. To confirm a slot is to wait
@@ -46,11 +46,11 @@ static void start_confirming(struct request *req, struct selected_export *export
     if (count > HTTP_LIST_SLOTS_AT_ONCE)
         count = HTTP_LIST_SLOTS_AT_ONCE;
 
-    req->timeout_start_ms = clock_mono_ms(); /* restarts the request's timeout */
+    req->timeout_start_ms = clock_mono_ms(); /* the timeout limits these reads, not the whole export */
     for (uint32_t i = 0; i < count; i++)
         request_prepare_read(req, &export->confirm_calls[i], export->slot + i, NODE_LINEARIZABLE);
 
-    export->confirmed_end = export->slot + count; /* if one of the reads fails, the export ends */
+    export->confirmed_end = export->slot + count; /* safe to set in advance: a failed read ends the export */
     export->is_confirming = true;
     request_wait_calls(req, export->confirm_calls, count, next);
 }
@@ -149,7 +149,9 @@ static enum stream_next write_next_part(struct request *req)
         return STREAM_ENDS;
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
-    if (access_check_selection(req, &export->walk.query.selection, &why) != OK) /* the tokens may have been reloaded */
+
+    /* Check the client's rights for each part, because its access token can be revoked during a long export. */
+    if (access_check_selection(req, &export->walk.query.selection, &why) != OK)
         return break_stream(req, why.err, why.text);
 
     /* If the previous call has started to confirm slots, those reads have now ended. */

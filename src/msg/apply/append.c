@@ -419,10 +419,11 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
 {
     struct msg_append_result *result = &plan->results[position];
 
-    /* Before the numbered cases, two checks make it safe to run an import twice. Each sets *result if it returns
-     * true:
-     * - The channel has already used the original seq, or an earlier message of this part had a conflicting seq.
-     * - The import position does not show that the message is new. */
+    /* An import that runs twice must not store its messages twice. So before the numbered cases, two checks can stop an
+     * imported message. They then set *result to a duplicate or an error.
+     * - By seq: the channel has already used the original seq, or an earlier message of this part had a seq conflict.
+     * - By import position: mainly for a message without an original seq, which is a duplicate if the channel's import
+     *   has already reached the message's import position. */
     if (plan->originals_found != NULL &&
         original_seq_refuses(original, &plan->originals_found[position], &part->first_seq_refusal, result))
         return;
@@ -479,9 +480,10 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* The leader has left out (withheld) the payload of a message that it expected to be refused, such as an import
-     * into a forgotten channel. If an earlier message of this command has created that channel again, the message
-     * passes all checks, but has no payload to store. ERR_BUSY makes the client send it again. */
+    /* A message can get here without its payload. For example, the leader expects an import into a forgotten channel to
+     * be refused, and removes the payload to keep erased text out of the Raft log. But then an earlier message of the
+     * same command creates the channel again, so the checks above pass. ERR_BUSY makes the client send the message
+     * again. */
     if (original->is_withheld) {
         result->err = ERR_BUSY;
         return;
@@ -704,17 +706,19 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (plan.client_msg_no_count > 0)
         plan.dedup_hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.dedup_hits));
 
-    /* The first phase. It adds the senders to a cache, which must be trimmed before each append. */
+    /* The first phase reads all that the entry needs from the store. It caches rows about the senders, so first let
+     * that cache drop what earlier entries have left in it. */
     users_trim_cache(msg);
     enum err err = look_up_all(msg, slot, append, &plan, why);
     if (err != OK)
         return err;
 
     /* The second phase. Two cases store nothing:
-     * - The leader has left out a payload that turns out to be needed. ERR_BUSY makes the client send again.
+     * - The leader has removed a payload from the command because it expected a refusal, but the reason is gone. For
+     *   example, the sender was blocked, and has been unblocked since. ERR_BUSY makes the client send again.
      * - One message of an atomic append would fail. That must be known first, because store_all cannot be undone. */
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
-    plan.latest_tails = plan.originals_found != NULL ? map_new() : NULL;
+    plan.latest_tails = plan.originals_found != NULL ? map_new() : NULL; /* for the holes of an import */
     if (lacks_payload(slot, append, &plan))
         fail_all(&plan, ERR_BUSY);
     else if (atomic && !(passes_atomic_checks(entry, &plan) && passes_block_check(slot, append, &plan)))

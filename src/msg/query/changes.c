@@ -264,10 +264,12 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     if (seq > lookup->position.seq && !lookup->query->newest)
         return OK;
 
-    /* A missing message was deleted after the edit. If the delete is at or before through_index, the reader gets it
-     * like any other. If it is later, the reader would get neither the edit nor the delete, and would keep the old
-     * text. So report the seq as deleted now if the channel row, which each delete writes, is newer than
-     * through_index. */
+    /* If the message is missing, it was deleted after the edit, so the edited text cannot be sent. Normally the reader
+     * gets the delete instead. But this answer has only the deletes up to through_index: with the edit at 90,
+     * through_index 100 and the delete at 110, the reader would keep the text from before the edit.
+     *
+     * So report the seq as deleted now if the delete may be after through_index. The log index of the channel row shows
+     * that, because each delete writes that row. */
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     bool may_miss_delete = view->row.log_index > lookup->through_index;
     if (err == ERR_NOT_FOUND && may_miss_delete)

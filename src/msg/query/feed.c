@@ -603,7 +603,8 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
     struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .progress = query->progress};
-    /* Copy the name, because the answer must not point into the query. */
+    /* walk.progress is returned in ret->next, which must not point into the query's memory. So copy its channel name to
+     * the arena. */
     walk.progress.scan_channel = copy_channel(&walk, walk.progress.scan_channel);
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores and reports how far each slot is purged on this node. A slot has two log indexes for that, each with a time:
+/* A deleted message stays in a node's files until a *purge* removes its bytes. This file stores and reports how far
+ * each slot is purged on this node. A slot has two log indexes for that, each with a time:
  *
  *   purged index   At that time, no file of this node had a message that was deleted up to this index.
  *   erased index   The same holds for each erasure up to this index, and for all earlier deletes in its channels.
@@ -43,15 +44,15 @@ const struct purged_index *purged_index_load(struct group *group)
     if (purged->state != PURGED_UNREAD)
         return purged;
 
-    /* Each index is stored with a time, in the same row format as a marker. A missing row reads as 0. Errors are
-     * handled at the end, because *purged must get a value in any case. */
+    /* The two indexes are stored in the row format of a marker, so store_get_purge_marker reads them. A missing row
+     * reads as 0. Errors are handled at the end, because *purged must get a value in any case. */
     struct row_purge_marker purged_row = {0}, erased_row = {0};
     enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_PURGED, &purged_row);
     if (err == OK)
         err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_ERASED, &erased_row);
 
-    /* A dropped replica has DROPPED_ROW in place of the purged index. Otherwise take both indexes from their rows. The
-     * erased index is at least the purged index, because purging all deletes includes the erasures. */
+    /* When a replica is dropped, the special value DROPPED_ROW is stored as its purged index. Any other value is a real
+     * index. The erased index is at least the purged index, because purging all deletes includes the erasures. */
     if (purged_row.log_index == DROPPED_ROW.log_index && purged_row.time_ms == DROPPED_ROW.time_ms)
         *purged = dropped_state(group->node);
     else
@@ -59,7 +60,8 @@ const struct purged_index *purged_index_load(struct group *group)
                                         .deletes_through = purged_row.log_index,
                                         .erasures_through = MAX(purged_row.log_index, erased_row.log_index)};
 
-    /* No other node has a copy of a damaged index. So assume that nothing is purged, as for a dropped replica. */
+    /* The indexes describe this node's own files, so a damaged row cannot be repaired from another node. Assume that
+     * nothing is purged, as for a dropped replica. */
     if (err == ERR_CORRUPT) {
         purge_on_replica_dropped(group);
         damage_found(group->node, group->slot);
@@ -164,9 +166,9 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
     raft_index min_index = has_unapplied ? group->applied + 1 : group->applied;
     raft_index marker_index = MAX(index, min_index);
 
-    /* The kind of a marker tells the purge which rows to rewrite. A full install discards all rows (REPLACED). A delta
-     * can discard two kinds without a delete: the expired message ids by which retries were recognized (EXPIRED), and
-     * rows with names of users (NAMES_REMOVED). */
+    /* The kind of a marker tells the purge which rows were discarded. A full install discards all rows (REPLACED). A
+     * delta can discard expired rows for recognizing retried sends (EXPIRED), and rows with names of users
+     * (NAMES_REMOVED). */
     if (is_full) {
         purge_put_marker(group, STORE_SLOT_REPLACED, marker_index);
     } else {
@@ -174,10 +176,12 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
         purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marker_index);
     }
 
-    /* A running install keeps overwriting a progress row with the last key that it has received, and a key can contain
-     * a name. The old versions of that row (VALUES_REPLACED) always need another pass, so their marker must be above
-     * the purged index. If the slot is purged beyond `index`, the caller is about to reset the purged index to 0, so it
-     * is enough to exceed `index`. */
+    /* An install saves its progress by overwriting one row with the last key received. A key can contain the name of a
+     * channel or user, so the overwritten values must be purged too (VALUES_REPLACED). To cause another pass, this
+     * marker must be above the purged index.
+     *
+     * A purged index above `index` does not count, hence the MIN. The install then takes the replica back to an older
+     * state, which can bring back purged messages, so purge_on_install resets the purged index to 0. */
     raft_index purged_index = MIN(highest_purged_index(group), index);
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marker_index, purged_index + 1));
 }

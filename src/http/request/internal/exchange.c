@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manages the memory of a request from its start to its end, and answers small queries from cached rows on the event
- * loop, which saves a switch to another thread (exchange.h).
+/* Sets up the server's state for an HTTP request, and frees it when the request ends (exchange.h). Also tries to answer
+ * the request's small database queries from the cache, so that the request need not leave the event loop for a thread
+ * that may wait for the disk.
  *
  * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
  * sets the reply, or names the next handler and what to wait for. A call (struct node_call) is an asynchronous
@@ -205,7 +206,7 @@ void exchange_end(struct exchange *ex)
 
     free_if_large(&ex->body_buf);
     free_if_large(&ex->req.out);
-    exchange_end_part(ex);
+    exchange_end_part(ex); /* frees what the last part of a streamed reply has used */
     free_remote_answers(ex);
     if (ex->req.arena.used > HTTP_KEPT_BYTES)
         arena_done(&ex->req.arena);
