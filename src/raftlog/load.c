@@ -107,9 +107,9 @@ static bool apply_next_write(struct load *load, bool *ret_is_seal)
     return true;
 }
 
-/* Finds out how far the segment had been synced, so that the caller can tell damage from a torn last write. The START
- * record of each write says how far the log was synced at that time. Returns the highest such offset in the rest of the
- * segment, and at least load->at. */
+/* Called when the newest segment has no valid write at the offset load->at. Searches the rest of the segment for later
+ * writes, whose START records say how far the log had been synced. Returns the highest synced offset, and at least
+ * load->at. A result above load->at means that synced data is damaged: a torn last write cannot explain it. */
 static size_t find_synced_offset(const struct load *load)
 {
     size_t ret = load->at;
@@ -222,8 +222,8 @@ static void set_aside_file(struct raftlog *log, const struct segment *segment)
     buf_append(&log->strays, &segment->number, sizeof(segment->number));
 }
 
-/* Opens the file with this number, and adds it to log->segments. If its header is damaged, sets the file aside and sets
- * *has_damaged_header instead. Notes in the log if the file has another owner. */
+/* Opens the file with this number, and adds it to log->segments. If its header is damaged, lists the file for deletion
+ * instead, and sets *has_damaged_header. Sets log->has_other_owner if the file comes from another data directory. */
 static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_damaged_header, struct why *why)
 {
     uint8_t head[SEGMENT_HEAD_BYTES] = {0}; /* stays zero if the file is too short; it then counts as not in use */

@@ -337,9 +337,9 @@ static char *parent_of(const char *path)
     return alloc_string_len(path, (size_t)(slash - path));
 }
 
-/* Walks up the path site->dir to the first directory that exists, and stores its status in site->owner. Sets
- * site->top_new_dir to the topmost missing directory, which the restore will create; it stays NULL if site->dir
- * exists. */
+/* Walks up the path site->dir to the first directory that exists, and sets two fields:
+ * - site->owner is the stat of that directory. A restore that runs as root gives the new files the same owner.
+ * - site->top_new_dir is the topmost directory that the restore must create. It stays NULL if site->dir exists. */
 static enum err find_existing_parent(struct site *site, struct why *why)
 {
     char *path = alloc_string(site->dir);

@@ -156,8 +156,9 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
     if (is_quarantined)
         return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
 
-    /* Entries are missing between the last applied one and the beginning of the log, so the log cannot be applied. Use
-     * the rows alone, and tell the caller where the log ended. */
+    /* The disk has lost recent rows, and the log does not reach back far enough to rebuild them. For example, the rows
+     * are at index 100, but the log begins at 150. Use the old rows without the log, and tell the caller where the log
+     * ended. */
     if (condition == REPLICA_LACKS_ROWS) {
         ret->unusable_end = ret->last;
         ret->last = ret->committed = ret->applied;

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes pseudonyms, and reads the rows of forgotten names (forgotten.h).
+/* Handles the one row that remains when a channel is removed together with its name (forgotten.h). The row keeps a new
+ * channel of the same name from using the old message numbers again.
  *
  * Terms:
  * - A channel is *forgotten* when it has been removed together with its name. Its slot (shard) keeps one row with
  *   the channel's last seq (message number), under a *pseudonym*: a keyed hash of the name.
  * - A *demand* is what a delete request asks for: the messages up to a seq, and perhaps only those before a time.
- * - The *seal* records the demands that came after the channel was forgotten.
- * - A restore that undoes deletes must leave sealed messages deleted. */
+ * - The *seal* (sealed_seq and sealed_ms) records up to which seq and time clients have asked to delete after the
+ *   channel was forgotten. A restore from an older backup can undo deletes, but must not bring these messages back. */
 #include "store/forgotten.h"
 
 #include "store/internal.h"

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides whether a thread that must not wait may read files (store_forbid_waiting).
+/* Protects time-critical threads from a slow disk. Such a thread calls store_forbid_waiting(true). A read that would
+ * wait for the disk should then fail, so that another thread can do the read instead.
  *
- * RocksDB can only tell whether a block is in its own cache. Other blocks are often in the page cache, and reading
- * them from there costs less than passing the read to another thread. So such threads read files as long as they
- * sleep in these reads for only a small share of the time. Above that share, all of them use only the block cache. A
- * few slow reads, as even a fast disk has them, stay below it.
+ * But RocksDB cannot tell whether a read would wait. It knows only its own block cache, and not the kernel's page
+ * cache. Reading a file from the page cache costs less than passing the read to another thread. So time-critical
+ * threads do read files, and measure how long they sleep in these reads. If that exceeds about 1 % of the time, all of
+ * them use only the block cache for a while.
  *
- * A thread also sleeps when it waits for a lock. Telling that apart from a file read costs time. So a thread does it
- * only for a while after any long sleep: it then times each read individually, and has RocksDB count the blocks read
- * from files.
+ * A thread also sleeps when it waits for a lock. Only sleeps in file reads must count, but finding the cause of a sleep
+ * is costly: each read must be timed, and RocksDB must count the blocks read from files. So a thread does this only for
+ * the TIMED_READS reads that follow a long sleep.
  *
  * Terms: The *debt* measures recent slow reads: each adds DEBT_FACTOR times its duration, and the debt shrinks as
  * time passes. It is stored as the time at which it will be paid off (debt_paid_off_at_us). A *section* lasts from a
@@ -68,7 +69,7 @@ bool rocks_must_use_cache_only(struct rocks *rocks)
      * slow. Each section has a new number, so the first read of a section starts the timer. */
     if (timer.section != section) {
         timer.section = section;
-        timer.sleeps = thread_block_count();
+        timer.sleeps = thread_block_count(); /* how often this thread has slept so far */
         timer.start_us = clock_mono_us();
     }
     return false;

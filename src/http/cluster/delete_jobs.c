@@ -405,7 +405,8 @@ static void reply_with_job(struct request *req, const struct job_request *job)
     struct job_view view = job_sum_view(&job->reading, sum_of(job));
     set_view_items(req, job, &view);
 
-    /* A job is done before it is purged. If the client has waited for the purge, name the nodes that still lack it. */
+    /* When a job is done, its messages are deleted, but their bytes may still be in files. If the client has waited for
+     * the purge, name the nodes that have not purged yet. */
     if (job->wait_for == WAIT_PURGED && view.state == NODE_JOB_DONE)
         view.detail = describe_unpurged(req, job);
     json_object_update_new(view.details, confirmations_json(&job->confirmations));

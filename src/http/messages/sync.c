@@ -193,12 +193,14 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
     }
 }
 
-/* Parses the body into entries and groups. They borrow nothing from the body or from parse_arena. */
+/* Parses the body, {"channels": [...], "newest": N}. Creates one entry for each channel, and groups the entries by
+ * slot. The optional "newest" asks for only the newest N messages of each channel. The results do not point into the
+ * body or parse_arena, so the caller can free both. */
 static enum err read_body(struct request *req, struct sync *sync, struct arena *parse_arena, struct why *why)
 {
     const struct jvalue *body;
 
-    /* The three levels below the root are the array "channels", its items, and their members. */
+    /* Build the JSON tree three levels deep: the array "channels", its items, and their members. */
     enum err err = jvalue_parse(req->body, /* node_depth */ 3, parse_arena, &body, why);
     if (err != OK)
         return err;
@@ -360,7 +362,8 @@ static void fail_group(struct request *req, struct synced_slot *group, enum err 
         group->entries[i]->error = group->entries[0]->error;
 }
 
-/* Stores the changes and errors of a group's answer in its entries. */
+/* Takes `changes`, the answer of one slot, and stores each channel's changes or error in the entry of that channel, for
+ * the reply. */
 static void store_changes(struct request *req, struct sync *sync, struct synced_slot *group,
                           const struct msg_changes *changes)
 {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Makes the lookups of a command before it is applied, so that applying it finds their results in the caches.
+ * Keeps the thread that applies commands from waiting for the disk. Before a command is applied, this file looks up the
+ * rows that the command needs, in memory only. If some rows are only on disk, other threads load them first.
  *
  * head.c caches the heads of channels, and users.c the user rows that exist. This file adds msg->absent, a cache of
  * the ids of dedup rows and user rows that do not exist, because most lookups of an append find nothing. That cache
@@ -69,7 +70,7 @@ static void add_missing(struct msg_missing *missing, struct msg_missing_message 
 static enum err look_up_append(struct msg *msg, struct slot *slot, const struct command_append *append,
                                struct msg_missing *missing, struct why *why)
 {
-    users_trim_cache(msg);
+    users_trim_cache(msg); /* required before each append, to keep the cache of user rows small */
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct head *head;
@@ -91,8 +92,8 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
 
             /* Continue after a lookup that would wait, so that the list gets all of them. */
             if (err == ERR_WOULD_WAIT) {
-                /* has_head tells the thread that will read this message's rows from disk that it need not read the
-                 * head. An import always needs the head, which determines the other rows to read. */
+                /* If the head is already in memory, the thread that reads from disk can skip the head. But for an
+                 * imported message, that thread needs the head to call original_look_up. */
                 bool may_skip_head = head_err == OK && part->originals == NULL;
                 add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = may_skip_head});
             } else if (err != OK) {
@@ -112,13 +113,13 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
     struct slot *slot;
     struct command command;
     enum err err = slot_open(msg, slot_id, &slot, why);
-    missing->is_slot_open = err == OK; /* if so, the slot's state is not left to read */
+    missing->is_slot_open = err == OK; /* if false, msg_read_missing must load the rows for slot_open too */
     if (err != OK || encoded.len == 0) /* an entry without a command needs only the slot */
         return err;
 
     enum command_kind kind = command_kind_of(encoded);
-    /* Only appends and deletes are frequent enough to be worth caching for. For any other command, just read its rows,
-     * which shows whether one of them needs the disk. */
+    /* Appends and deletes are frequent, so the results of their lookups are cached below. For any other command, only
+     * test whether its rows can be read without the disk. */
     if (kind != COMMAND_APPEND && kind != COMMAND_DELETE)
         return msg_check_needed_rows(msg, slot_id, encoded, why);
 

@@ -188,16 +188,16 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     struct slot slot = slot_for_reading(slot_id);
     reader_open(&reader, msg);
 
-    /* Begin with the rows of the slot itself. The apply thread needs more of them if it has not yet loaded the slot
-     * into memory. An entry without a command (`encoded` is empty) needs nothing else. */
+    /* Read the slot's state. If the apply thread has yet to open the slot, also read the other rows that slot_open
+     * needs. An entry without a command (`encoded` is empty) needs nothing else. */
     enum err err = slot_read_state(reader.store, reader.snapshot, slot_id, &slot.state, why);
     if (err == OK && !missing->is_slot_open)
         err = preload_rest_of_slot(&reader, slot_id, why);
     if (err == OK && encoded.len > 0)
         err = command_decode(encoded, &reader.arena, &command, why);
 
-    /* Only an append can have a list of the messages whose rows are missing. Without a list, read all that the command
-     * needs. */
+    /* For an append, `missing` normally lists the messages whose rows are not in memory. If the list is empty, as for
+     * all other commands, read every row that the command needs. */
     if (err == OK && encoded.len > 0 && missing->count == 0)
         err = check_command(&reader, slot_id, &command, why);
 
@@ -261,7 +261,8 @@ struct blob *msg_withhold(struct msg *msg, uint32_t slot, struct bytes encoded)
     arena_init(&arena);
     bool is_valid = command_decode(encoded, &arena, &command, NULL) == OK;
 
-    /* Only an import needs rows. The blocked users are in memory. */
+    /* Open a reader only for an import, whose messages must be compared with the stored channel. The check for blocked
+     * users needs only msg->blocks, which is in memory. */
     bool reads_rows = is_valid && has_originals(&command.append);
     if (reads_rows)
         reader_open(&reader, msg);

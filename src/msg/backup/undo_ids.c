@@ -56,8 +56,9 @@ static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct
     return OK;
 }
 
-/* Removes the row of a named job from the new store, and its hash from the slot's digest. Errors: ERR_NOT_FOUND if
- * no source knows the job. */
+/* Removes a job that the operator wants undone from the new store, so that the job does not run again. Subtracts the
+ * hash of its row from the slot's digest.
+ * Errors: ERR_NOT_FOUND if no source knows the job. */
 static enum err remove_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -66,9 +67,10 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
     if (err != OK)
         return merge_check_read(merge, err, why);
 
-    /* A missing job proves that the id is wrong only if this slot must have it. That is so in slot 0, where every job
-     * begins; other slots may have been backed up before the job reached them. The slot must also have had a source
-     * (decider != NULL), and no older backup may be missing (lacks_old_records). */
+    /* If the job is not found, the operator's id is wrong, unless the backups may simply lack the job. They may if:
+     * - this is not slot 0. Jobs begin in slot 0, so this slot's backup may be from before the job arrived.
+     * - the slot has no source at all (decider is NULL).
+     * - an older backup is missing (lacks_old_records). */
     bool has_all_jobs = slot == 0 && merge->decider != NULL && !merge->result.lacks_old_records;
     if (found.count == 0 && has_all_jobs)
         return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
@@ -182,8 +184,8 @@ static struct undone_channel *find_or_add_channel(struct msg_merge *merge, const
 {
     struct undo *undo = merge->undo;
 
-    /* The entries are found by the channel's number. If the channel was forgotten, the catalog lacks it, and the record
-     * itself has the number. */
+    /* The key of the map is the channel's number. Get it by name from the newest source's list of channels. A forgotten
+     * channel is not in that list, but then the record itself has the number. */
     const struct listed_channel *listed = catalog_find(merge->decider, record->channel);
     uint64_t number = listed == NULL ? record->trace.number : listed->row.number;
     struct undone_channel *channel = map_find_u64(undo->by_number, number);
@@ -280,7 +282,8 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
     struct undo *undo = merge->undo;
     uint32_t slot = merge->options.slot;
 
-    /* Take the lowest named log index that is not among the undone records. */
+    /* The id of a delete is "SLOT-INDEX", with its index in the Raft log. named_indexes has the indexes that the
+     * operator has given, and undone_indexes those of the records found. Report the lowest index without a record. */
     struct ranges unknown = {0};
     ranges_add_all(&unknown, undo->named_indexes.items, undo->named_indexes.count);
     ranges_subtract(&unknown, &undo->undone_indexes);

@@ -189,8 +189,8 @@ void sink_digest_sub(struct msg_sink *sink, struct hash128 hash);
 enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what, struct why *why);
 /* Finds a dedup generation in the sink's tally. NULL: there is none with this id. */
 struct generation *sink_find_generation(struct msg_sink *sink, uint64_t id);
-/* Replaces the sink's dedup generations by those in `value`, a received STORE_SLOT_GENERATIONS. A generation that is in
- * both keeps its row count and digest. */
+/* Called when the source has sent its list of dedup generations: `value` is the row STORE_SLOT_GENERATIONS. Replaces
+ * the sink's list with the received list. */
 MUST_USE enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct why *why);
 /* sink_delta.c: merges one row of a delta with what the receiver has. `row` is the decoded form of `raw`. */
 MUST_USE enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The receiving side of an install: writes the rows.
+ * Checks and stores the rows that a replica receives from its leader when the replica is too far behind to catch up
+ * from the Raft log. Such a transfer is an *install*, and its receiving side is the *sink*.
  *
- * Each batch of rows also has the progress of the sink (sink_state.c), so rows, digest and cursor match after a
- * crash. For a full install, the first batch removes the whole state of the slot. Rows then arrive in key order,
- * and their hashes are added up. A delta changes existing rows (sink_delta.c).
+ * The sink saves its progress (sink_state.c) in the same atomic write as the rows, so both match after a crash. For a
+ * full install, the first batch removes the whole state of the slot. Rows then arrive in key order, and their hashes
+ * are added up. A delta changes existing rows (sink_delta.c).
  *
- * The install is complete only if the cursor is at its end and the target, the number of rows, the digest and the
- * counts in STATE all match. Only then does a batch set the applied index and remove the INSTALLING marker. Until then
- * the applied index is 0 (full) or the old one (delta).
+ * The install is complete when all chunks have arrived, and the rows add up to the counts and the digest that the
+ * leader reports. Only then does a batch set the applied index and remove the INSTALLING marker. Until then the applied
+ * index is 0 (full) or the old one (delta).
  *
  * Terms:
  * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
@@ -334,9 +335,9 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
             return err;
     }
 
-    /* Add the rows to the batch. In a full install, they must continue in key order from the previous cursor. The new
-     * cursor repeats the number of rows so far, which must match. Count in a copy, so that a bad chunk leaves
-     * sink->counts unchanged. */
+    /* Add the rows to the batch. In a full install, they must continue in key order from the previous cursor. The
+     * chunk's cursor says how many rows of each family the source has sent so far, and the sink must arrive at the same
+     * counts. Count in a copy of sink->counts, so that a bad chunk changes no count. */
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
     struct row_position last = position_of(&previous_cursor);

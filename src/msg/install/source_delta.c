@@ -210,9 +210,11 @@ static enum err add_starts_of_holes(struct msg_source *source, struct channel_ro
     return err == OK ? OK : source_fault(source, err, "deleted ranges", why);
 }
 
-/* Loads the window, which tells which deleted ranges of a channel must be sent. The window has the first seq of each
- * range that was deleted since the base. To limit memory, it keeps only the lowest CHANGES_WINDOW such seqs above
- * `after`. Also raises changes->max_deleted_seq to the highest seq deleted since the base, for needs_dedup_scan. */
+/* Finds where messages of a channel were deleted since the base, so that the deleted ranges there can be sent. For
+ * example, deletes of the seqs 5-9 and 20-30 put 5 and 20 into changes->starts, the window.
+ *
+ * To limit memory, one call collects at most CHANGES_WINDOW seqs, lowest first. It skips the seqs up to `after`, so a
+ * later call can fetch the rest. Also records the highest seq deleted since the base in changes->max_deleted_seq. */
 static enum err load_window(struct msg_source *source, struct channel_rows rows, uint64_t after, struct why *why)
 {
     struct delta_changes *changes = &source->changes;

@@ -259,9 +259,10 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
     buf_done(&text);
 }
 
-/* Reacts to another node that is not blank. That matters only while this node believes that it is the only member:
- * either node may then have the wrong data directory. `theirs` is the identity of the other node's cluster. is_probed
- * says that a probe has found the node; otherwise it has called. */
+/* Called when this node meets the node `id`, which has data of the cluster `theirs`. If this node believes that it is
+ * the only member, one of the two may run on the wrong data directory. This node then refuses writes, or all requests
+ * if its own data is proven to be old.
+ * is_probed is true if this node has connected to the other node, and false if the other node has connected here. */
 static void handle_node_with_data(struct node *node, node_id id, const char *name,
                                   const struct cluster_identity *theirs, bool is_probed)
 {
@@ -270,16 +271,15 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
     if (!is_alone(node))
         return;
 
-    /* A node of this cluster with another id may be a member that this node's table is too old to list. One with the
-     * same id runs on a copy of this data directory, which leads to a dispute below. */
+    /* Same cluster, different node id: if the member table lacks that id, this node's data is old.
+     * Same cluster, same node id: the data directory was copied. That is handled below, like another cluster. */
     bool is_copy = cluster_identity_is_same(theirs, ours) && id == node->options.id;
     if (cluster_identity_is_same(theirs, ours) && !is_copy) {
         record_if_unknown_member(node, id, is_probed);
         return;
     }
 
-    /* If a restore has made this cluster from the other one, restored.c alone decides. In the reverse case, this node
-     * has the earlier data, and treats the other cluster like any other. */
+    /* If this cluster was restored from a backup of the other cluster, restored.c decides which may serve. */
     if (cluster_identity_is_later(ours, theirs))
         return;
 
@@ -289,8 +289,7 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
         (void)snprintf(growth->disputed_name, sizeof(growth->disputed_name), "%s", name);
     growth->other_cluster_met_ms = node->now_ms;
 
-    /* If an earlier probe has raised the alarm, it is saved on disk, and stays until it is cleared. Otherwise raise
-     * it now, and stop accepting writes. */
+    /* Alert the operator and refuse writes, unless an earlier probe has already done so and saved the alarm. */
     if (alarm_is_saved(node, NODE_ALARM_OTHER_CLUSTER))
         return;
     raise_other_cluster(node, name, theirs, is_copy, is_probed);
@@ -439,8 +438,9 @@ bool grow_handle_probe(struct node *node, uint64_t number, const struct node_fou
     return true;
 }
 
-/* Starts a round if a node is missing and no round is running. Only a single node or a restored cluster does so.
- * Returns whether a probe is pending. */
+/* Starts to probe the nodes that are in 'cluster.members' but have never been members, unless a round of probes is
+ * already running. Does nothing unless this node is the only member, or its cluster is still growing after a restore.
+ * Returns whether a probe now waits for its answer. */
 static bool start_round(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
@@ -450,7 +450,7 @@ static bool start_round(struct node *node)
     if (!may_grow || !is_any_missing)
         return false;
 
-    bool is_round_running = growth->probe_number != 0;
+    bool is_round_running = growth->probe_number != 0; /* the number of the unanswered probe, or 0 */
     if (!is_round_running) {
         growth->are_all_addable = true; /* until a probe shows otherwise */
         probe_listed_node(node, first_index);

@@ -218,7 +218,7 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
     if (err != OK)
         return err;
 
-    /* Restore the old values. The operation has a replica_count only if it has changed that number. */
+    /* Restore the old values. operation->replica_count is the old count, or 0 if the count was not changed. */
     restore_rows(next);
     if (operation->replica_count != 0)
         next->replica_count = operation->replica_count;

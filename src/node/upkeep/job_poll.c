@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out whether a slot may remove its part of an old delete job. The certificate of a job needs the job's row in
- * every slot. So a slot removes its row only after all slots have answered that they do not await the job. A slot
- * *awaits* a job until its purge there is proven, and a client has had time to fetch the certificate.
+/* Decides when the rows that describe an old delete job may be removed. Each slot has one such row, and the job's
+ * certificate is built from all of them. So no slot may remove its row while any slot still *awaits* the job. A slot
+ * awaits a job until the purge in that slot is proven, and a client has had time to fetch the certificate.
  *
  * A *poll* asks all slots, one after the other, with linearizable reads. One poll serves all slots that this node
- * leads, and runs only if one of them has an old job. Each slot answers with the earliest and the latest job that it
- * awaits, by began_ms, which is the same in all slots. The result is one period that includes all these times. No slot
- * awaits a job that began outside it, even if clocks were wrong.
+ * leads, and runs only if one of them has an old job. A job has the same start time (began_ms) in all slots. Each slot
+ * answers with the earliest and the latest job that it awaits. The result is one period that includes all these start
+ * times. So no slot awaits a job that began outside this period.
  *
- * The result stays valid, because a client that has had its time to fetch a certificate is owed no more. But it says
- * nothing about later jobs. So it *covers* only the jobs that were already old when the poll began.
+ * The result says nothing about jobs that begin after a slot has answered. So a poll *covers* (is used for) only the
+ * jobs that were already old when the poll began. For these jobs, the result never expires.
  *
  * Nothing is stored. After a restart or a change of leader, jobs stay until a poll covers them. While any slot does not
  * answer, the poll does not end.
@@ -66,7 +66,9 @@ static void ask_slot(struct job_poll *poll);
 /* Resets the state for a new poll, which begins with slot 0. The caller then calls ask_slot. */
 static void begin_poll(struct job_poll *poll)
 {
-    /* Decide now which jobs this poll covers, because it must not cover jobs that become old while it runs. */
+    /* Each slot has asked about its old jobs up to the log index for_next_poll (job_poll_request). Freeze that index
+     * for this poll. The slot may raise it meanwhile, but the answers collected by then may not include the added
+     * jobs. */
     for (slot_id slot = 0; slot < poll->node->groups_count; slot++)
         poll->slots[slot].in_running_poll = poll->slots[slot].for_next_poll;
 

@@ -180,8 +180,9 @@ static raft_index required_by_size(const struct group *group)
     if (max_bytes == 0) /* no limit */
         return 0;
 
-    /* Try the samples from the oldest on. log_bytes is a running total of appended bytes, and a sample has the total of
-     * its time. So the difference is the size of the entries after the sample. */
+    /* Find the oldest sample after which the rest of the log fits. upkeep->log_bytes counts all appended bytes,
+     * including those removed since, and each sample has recorded that counter. So the difference is the size of the
+     * entries after the sample. */
     raft_index through = 0;
     uint64_t kept_bytes = group_log_bytes(group);
     for (uint32_t i = 0; i < upkeep->samples_count && kept_bytes > max_bytes; i++) {
@@ -464,7 +465,7 @@ void group_log_compacted(struct group *group, raft_index to)
     FAILPOINT("compact.done");
 
     upkeep->compacting_index = 0;
-    upkeep->raft_log.blocked_by = NULL; /* no compaction is overdue any more */
+    upkeep->raft_log.blocked_by = NULL; /* the metrics stop reporting this log's compaction as overdue */
 
     subtract_compacted_bytes(group, to);
     group->base = (struct raft_pos){raft_term_at(group->raft, to), to};
@@ -478,7 +479,7 @@ void group_log_compacted(struct group *group, raft_index to)
     group_mark_dirty(group); /* required after each event for the Raft core, here raft_compacted */
     group_mark_stats_stale(group);
 
-    /* A COMPACT call may have waited for this compaction. */
+    /* Continue the explicit requests to shorten the log (NODE_CALL_COMPACT) that have waited for this compaction. */
     group_log_run_compact_calls(group);
 }
 
