@@ -240,11 +240,12 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
         state_hear_commit(raft, packet);
     }
 
-    /* Each node has its own clock, so each sends its time in `tick`, and gets it back in `echo`. From this reply's
-     * echo, the leader learns which heartbeat was answered. From the next heartbeat's echo, this node learns that the
-     * heartbeat was sent after this reply, and so how old it can be at most.
+    /* In a reply, `commit` is the last entry that this node is ready to apply, or 0 if none is waiting. The leader
+     * delays a delta install while entries are waiting, because applying them makes the delta smaller.
      *
-     * In a reply, `commit` is not the commit index: it tells the leader how far this node is about to apply. */
+     * The clocks of two nodes cannot be compared. So each node sends its own time in `tick`, and the other node returns
+     * that value in `echo`. A packet with echo 100 was thus sent after the receiver's clock showed 100, which tells the
+     * receiver how old the packet can be at most. */
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
     reply->commit = last_to_apply(raft);
     reply->tick = raft->tick;
@@ -399,8 +400,9 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
         raft->replicate_wanted = true;
 }
 
-/* On the leader, handles a peer's acknowledgement up to index. Resumes streaming if the peer was probed or has
- * caught up. Advances the commit index, and a transfer of the leadership that waits for this peer. */
+/* On the leader, handles a peer's acknowledgement of the entries up to index. Resumes streaming if a probe has
+ * succeeded, or if the peer no longer needs an install. Then advances the commit index, and continues a transfer of the
+ * leadership that has waited for the peer to get these entries. */
 static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 {
     bool match_grew = progress_ack(p, index);
@@ -425,6 +427,7 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
         progress_replicate(p);
     raft->replicate_wanted = true;
 
+    /* Measure how long the peer takes to get the leader's latest entries. */
     progress_time_catch_up(p, raft->log.last, raft->tick);
 
     if (match_grew) {

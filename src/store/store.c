@@ -536,8 +536,8 @@ static enum err check_and_cut_wal(struct store *store, const struct store_option
  * Call it before the database is opened for writing. Such an open moves the rows of the log to data files and deletes
  * the log, so it would be too late to cut the log, or for an operator to put a missing log file back.
  *
- * *ret_is_intact must be true on entry. It becomes false if the check passes although the log was damaged or
- * missing. */
+ * A damaged or missing log is no error if no synced batch is lost, for example because all are in data files already.
+ * *ret_is_intact is then set to false, so that the node can log a warning. The caller initializes it to true. */
 static enum err prepare_wal(const struct store_options *options, bool *ret_is_intact, struct why *why)
 {
     /* Take the lock, so that no other process changes the files during the check. Fail only if another process holds
@@ -843,8 +843,8 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
      * the node to flush a little earlier, at 3/16. */
     store->flush_threshold_bytes = options->memtable_bytes / 16 * 3;
 
-    /* RocksDB normally flushes the rows of the last run when it opens, which empties its write-ahead log. On a nearly
-     * full disk they stay in that log. So count its size towards the next flush. */
+    /* Normally no rows are unflushed at this point, because RocksDB flushes when it opens. But on a nearly full disk,
+     * the rows of the previous run stay in the write-ahead log. So start the count at the size of that log. */
     struct store_stats stats = {0};
     engine->ops->stats(engine, /* visits_files */ true, &stats);
     atomic_store(&store->unflushed_bytes, stats.wal_bytes);

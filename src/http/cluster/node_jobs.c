@@ -142,8 +142,8 @@ void node_jobs_cancel(struct request *req, uint64_t owner)
         node_jobs_show(req, owner);
 }
 
-/* Runs when the reports of all nodes have been collected. Adds their jobs to the list, and passes the list to the
- * provider of the next kind of jobs. */
+/* Runs when the reports of all nodes have been collected, and adds their jobs to the list that the client has asked
+ * for. job_list_continue then adds any other kinds of jobs, and sends the reply. */
 static void list_reported_jobs(struct request *req, const struct reports *reports)
 {
     struct job_list *list = reports->arg;

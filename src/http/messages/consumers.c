@@ -467,9 +467,11 @@ static void continue_put(struct request *req)
         return;
     }
 
-    /* A new cursor must not confirm deletes that the reader has not seen. That takes two checks. First, its feed must
-     * have begun at the right place (its origin). Second, it must not be ahead of any slot's log. The second is certain
-     * if this node has itself applied all slots that far. */
+    /* Storing a cursor confirms all deletes before it. Two checks keep a client from confirming unseen deletes:
+     * - An existing consumer must have reached the new cursor by reading on from its stored cursor. A feed that began
+     *   elsewhere may have skipped deletes.
+     * - The cursor must not point past the end of any slot's log. If this node has applied all slots up to the cursor,
+     *   that is certain. Otherwise each slot must be asked, which read_lags does along with reading the lags. */
     bool would_change = choose_action(state, stored);
     if (!would_change)
         read_lags(req, state, reply_consumer); /* reply as to a GET */
@@ -478,7 +480,7 @@ static void continue_put(struct request *req)
     else if (is_cursor_applied_here(req, stated))
         send_command(req);
     else
-        read_lags(req, state, send_command); /* not for the lags: it makes the second check in each slot */
+        read_lags(req, state, send_command); /* runs send_command only if all slots accept the cursor */
 }
 
 /* Reads the optional member `cursor` of a PUT into state->command, and sets state->cursor_origin. The cursor must be

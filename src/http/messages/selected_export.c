@@ -123,8 +123,8 @@ static enum err export_next_messages(struct request *req, struct selected_export
     selection_walk_advance(&export->walk, found);
     if (!found->more) {
         export->slot++;
-        /* needs_read_call was set if this node could not read the finished slot from its own store. It may be able to
-         * read the next one, so try that first. */
+        /* If another node had to read the finished slot for us, needs_read_call is still set. Clear the flag, so that
+         * the next slot is first tried in the local store, which is faster. */
         slot_reader->needs_read_call = false;
     }
     return OK;

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the positions of readers (position.h).
+/* Converts positions to and from the opaque strings that clients get (position.h). A position says how much of a
+ * channel a client knows. The client sends it back to ask what has changed since.
  *
  * Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq,
  * scan_index and seen_index unless all three are 0, and le32 CRC-32C.
  *
- * Terms: A position says how much of a channel a client knows, so that it can ask for later changes. The history is
- * an id of the cluster that changes with each restore of a backup. A seq is the number of a message in its channel.
- * The client has the messages up to `seq`, and the deletes and edits up to the log index `index`. The three optional
- * fields record a catch-up that is under way (msg/changes.h). */
+ * Terms: The history is an id of the cluster that changes with each restore of a backup. A seq is the number of a
+ * message in its channel. The client has the messages up to `seq`, and the deletes and edits up to the log index
+ * `index`. If the changes do not fit into one reply, the three optional fields say where to continue
+ * (msg/changes.h). */
 #include "http/request/position.h"
 
 #include "base/crc.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Drives a list over several slots: starts the READ calls, calls the list's callbacks, and writes the cursor
- * (slot_scan.h).
+/* Builds one page of an HTTP list whose items are spread over several slots (slot_scan.h). Goes through the slots in
+ * order until the page is full. The route supplies callbacks that query a slot and write its items.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A READ call waits until this node's store is up
  * to date, or lets another node answer the request's queries. A scan builds one page of the list. A group is the
@@ -65,7 +65,7 @@ static void visit_group(struct request *req)
     struct why why = {.err = OK};
     while (scan->slot < scan->group_end) {
         if (is_page_full(req, scan)) {
-            /* This slot or a later one may have items for another page. */
+            /* Tell scan->finish that the client must ask for another page. */
             scan->has_more_items = true;
             break;
         }
@@ -75,8 +75,8 @@ static void visit_group(struct request *req)
             return;
         }
 
-        /* The call has an answer only if another node has read the slot for us. Test that before visit_slot frees the
-         * answer. */
+        /* A slot is remote if another node has read it for us; only then does the call have an answer. Test this now,
+         * because visit_slot frees the answer. */
         bool is_remote = slot_scan_call(scan)->answer != NULL;
         enum err err = visit_slot(req, scan, &why);
         if (err != OK) {
@@ -84,8 +84,8 @@ static void visit_group(struct request *req)
             return;
         }
 
-        /* The visit has set has_more_items if this slot must be visited again. A local slot can be read again at once,
-         * but a remote one first needs a new call. */
+        /* One visit adds only a limited number of items, and sets has_more_items if the slot has more. The loop then
+         * visits the same slot again. For a remote slot, a new call must first fetch the next items. */
         if (!scan->has_more_items) {
             scan->slot++;
         } else if (is_remote && !is_page_full(req, scan)) {
@@ -95,8 +95,7 @@ static void visit_group(struct request *req)
         }
     }
 
-    /* Only the loop above tests for a full page. If the very last visit has filled it, the next group is still started,
-     * and finishes the page at that test. */
+    /* Either the loop has stopped at a full page, or all slots of this group are done. */
     bool needs_next_page = scan->has_more_items; /* true only after the `break` above */
     bool has_visited_all = scan->slot >= scan->end_slot;
     if (has_visited_all || needs_next_page)

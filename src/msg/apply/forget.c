@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * FORGET: removes a channel that has no messages, so that no row contains its name.
+ * Applies the command FORGET, which removes a channel whose messages are all deleted. The channel's name can be
+ * personal data, so afterwards no row may contain it. Each kind of row loses the name in its own way:
  *
  * - Delete records stay, with a struct channel_trace in place of the name.
  * - Dedup rows stay until they expire, as rows of CHANNEL_FORGOTTEN: a retry must not store its message again.
@@ -215,14 +216,15 @@ static void anonymize_dedup_row(struct forget *forget, struct generation *genera
     forget->progress.id = id;
 }
 
-/* Moves the channel's dedup rows of one generation to CHANNEL_FORGOTTEN, until the command has used its
- * FORGET_STEPS_MAX steps. */
+/* Takes the channel's name out of its dedup rows of one generation. The rows are still needed to recognize retries, so
+ * they move to the placeholder channel CHANNEL_FORGOTTEN. Each row counts as one step. After FORGET_STEPS_MAX steps,
+ * the remaining rows are left to the next FORGET. */
 static enum err anonymize_dedup_rows(struct forget *forget, struct generation *generation)
 {
     struct store_raw_range range = {
         .family = STORE_DEDUP, .slot = forget->slot->id, .channel = &forget->channel, .generation = generation->id};
 
-    /* Continue where the previous FORGET has stopped. Generation ids ascend, so those below its last one are done. */
+    /* forget->progress says at which generation and row the previous FORGET has stopped. Continue there. */
     if (generation->id < forget->progress.generation)
         return OK;
     if (generation->id == forget->progress.generation)
@@ -367,8 +369,8 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
 
-    /* The leader has listed the channel's users at the log index planned_at. If the channel row was written later, that
-     * list may be incomplete. */
+    /* The command lists the users who had written in the channel by the log index planned_at, so that their user rows
+     * can be removed. If the channel has changed since, the list may miss a user, whose row would keep the name. */
     bool is_outdated = head->row.log_index > command->planned_at;
     bool has_messages = head->row.deleted_count != head->last_seq;
     if (!head->exists || is_outdated || has_messages)
@@ -381,11 +383,10 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     bool is_gone = false;
     const struct slot before = *slot; /* to restore the digest and counts if remove_name_from_rows fails halfway */
 
-    /* The trace replaces the name in the delete records. Its token_prefix and foreign_consumers tell, without the
-     * name, which readers of the change feed these records concern.
+    /* The channel's delete records get `trace` in place of the name.
      *
-     * Every FORGET brings a name_key, but all pseudonyms of a slot must use the same one. So only the key of the
-     * slot's first FORGET is used (last_forget_index is 0 until then). */
+     * Every FORGET brings a random name_key, but all pseudonyms of a slot must be hashed with the same key. So the key
+     * of the slot's first FORGET stays in use (last_forget_index is 0 until then). */
     struct forget forget = {.msg = msg,
                             .slot = slot,
                             .channel = head->channel,

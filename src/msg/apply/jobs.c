@@ -274,8 +274,8 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded)
     return has_several_users;
 }
 
-/* Applies BEGIN. Returns when the job began, or is_busy if there is no room for another job. `with_same_id` has the
- * stored job with the command's id, if there is one. The command is then a repetition, and changes nothing. */
+/* Applies BEGIN. Returns the job's start time, or is_busy if there is no room for another job. `with_same_id` has the
+ * stored job with the command's id, if any. If such a job exists, the command is a retry, and changes nothing. */
 static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                                        const struct job_rows *with_same_id)
 {
@@ -496,8 +496,11 @@ static enum err record_what_names_selected(struct job_source source, struct row_
     return err == OK ? record_user_channels(source, row, why) : err;
 }
 
-/* Ends a job, and completes `row`, which the caller then writes. row->state must already be the final one. The names
- * must still be in `row`, because they are needed to find its channels and user rows. */
+/* Ends a job: fills in its results in `row`, and removes it from the running jobs. The caller sets row->state to the
+ * final state before the call, and writes the row afterwards.
+ *
+ * An ended job loses its user and channel names. `row` must still have them here, because this function looks up the
+ * channels and user rows that the names select, and saves their numbers in `row`. */
 static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_delete_job *row,
                         struct why *why)
 {
@@ -725,7 +728,8 @@ void jobs_count_record(struct msg *msg, const struct job_rows *running, const st
     if (record->trace.is_last) /* it records the removal of an empty channel, not of messages */
         return;
 
-    /* A job's deletes have its id as their request id. Its row already counts those up to job_counted_index. */
+    /* Find the job that wrote the record: a job uses its own id as the request id of its deletes. Skip the record if
+     * the job's row counts it already. */
     const struct row_delete_job *old = find_by_id(running, record->origin.request_id);
     if (old == NULL || record->log_index <= job_counted_index(old->log_index, old->last_index))
         return;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The end of a merge: checks the messages of each channel against the deciding source, and writes the channel's row.
+ * Finishes the channels of a slot that is being restored from backups. merge.c has copied the messages. This file
+ * checks whether each channel has the messages that it should have, and writes the channel's row.
  *
  * A channel that has exactly the messages of the deciding source keeps all its rows. Any other channel is rebuilt:
  * every seq without a message becomes part of a deleted range, and the running totals count only the messages that are
@@ -126,7 +127,7 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
             remove_message(merge, channel->name, seq, store_iter_message(iter));
         } else {
             assert_in_tests(seq <= row->last_seq);
-            assert_in_tests(!ranges_has(&channel->merged->missing, seq)); /* it would be reported as lost */
+            assert_in_tests(!ranges_has(&channel->merged->missing, seq)); /* not both present and lost */
             put_deleted_gap(merge, channel, previous_seq, seq - 1);
             rewrite_message(merge, channel, seq, *store_iter_message(iter));
             previous_seq = seq;

@@ -185,8 +185,8 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     }
     walk->has_channel_row = err == OK;
 
-    /* Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
-     * ranges, so deleted_count must include them. */
+    /* A channel can skip seqs: for example, a restore from a backup leaves a gap so that no seq is used twice. Skipped
+     * seqs are stored as deleted ranges, so deleted_count must include them. */
     uint64_t skipped_seqs = skipped_in(walk->channel_row.skipped, (struct range){1, MSG_SEQ_MAX});
     if (skipped_seqs > walk->channel_row.deleted_count)
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped_seqs);
@@ -197,8 +197,8 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
                                               /* descending */ false);
     read_next_deleted_range(walk);
 
-    /* The totals in the channel row are checked when the walk has passed the last_seq of that row. A row that was
-     * written before the first message has last_seq 0, so it must be checked now. */
+    /* Sending a message does not update the channel row. So the row's totals are valid only at the row's own last_seq,
+     * and the walk compares them when it reaches that seq. If last_seq is 0, the walk is there already. */
     check_totals_if_at_channel_last_seq(check, walk);
     return OK;
 }

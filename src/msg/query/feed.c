@@ -375,8 +375,9 @@ static enum err list_next_channels(struct feed_walk *walk, struct channel_batch 
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
 
-    /* The previous query, if there was one, has stopped at scan_channel. It has saved a position (history is not 0)
-     * only if that channel has more changes. In that case, finish that channel first. */
+    /* A scan can take several queries, and the previous query may have stopped in the middle of scan_channel. It has
+     * then saved its position in that channel, and the channel's number in last_item. Finish that channel first. A
+     * history of 0 means that no position is saved. */
     if (progress->scan_channel.id.len > 0 && progress->scan.position.history != 0) {
         ret->readers[0] = (struct msg_reader){.channel = copy_channel(walk, progress->scan_channel),
                                               .position = progress->scan.position};
@@ -583,7 +584,9 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* The reader may have begun its scan on another replica, which had applied a FORGET that this one has not. */
+    /* The scan may have begun on another replica, and left out a channel that was already forgotten there. If this
+     * replica has not applied that FORGET yet, the scan must start over, or it would report nothing about the
+     * channel. */
     restart_scan_if_forget_is_missing(walk);
     switch ((enum feed_phase)walk->progress.scan.phase) {
     case FEED_NO_SCAN:

@@ -107,7 +107,8 @@ void query_forward_or_refuse(struct group *group, struct node_call *call)
     node_id leader = group_node_to_ask(group);
     list_remove(&call->priv.link);
 
-    /* A local read must be answered here, and a call without queries has nothing to send. */
+    /* Two kinds of reads cannot be forwarded. NODE_LOCAL demands an answer from this node. A call without queries only
+     * waits until this node's own store is up to date. */
     bool is_forwardable = call->read.consistency != NODE_LOCAL && call->read.queries_count > 0;
 
     /* Even if another node reads the rows, this node builds the reply to the client. For that it needs the cluster's

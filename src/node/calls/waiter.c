@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tracks open calls and their deadlines, and ends them. The stage of a call (enum waiter_stage in calls.h) decides its
- * error at the deadline. A command that was not proposed or forwarded yet was certainly not applied, so it is refused.
- * In later stages its outcome is unknown.
+/* Tracks the requests (calls) that the node is working on, and ends each with its result or at its deadline.
+ *
+ * The error at the deadline depends on how far the call has come: its *stage* (enum waiter_stage in calls.h). A command
+ * that was not yet proposed or forwarded to another node has certainly changed nothing, so it is refused. In later
+ * stages it may still take effect, so its outcome is reported as unknown.
  *
  * Terms: a *call* is a request that the node's event loop carries out asynchronously. It is *open* from its start
  * until its on_done is called, and meanwhile waits in the list of its stage. A *command* is a call that writes; to
@@ -112,8 +114,8 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         text = "this node has failed and is about to stop";
     }
 
-    /* A client that asks for a local read does not expect to need a leader. The read has looked for one only because
-     * this replica may be out of date, so report that as the error. */
+    /* A local read normally needs no leader. It looks for a leader only if this node's replica may be out of date. So
+     * tell the client about the stale replica, which is the real problem. */
     if (err == ERR_NO_LEADER && call->kind == NODE_CALL_READ && call->read.consistency == NODE_LOCAL) {
         err = ERR_TOO_STALE;
         text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
@@ -132,7 +134,9 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
      * other threads read, so that the client's next request sees the change. */
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
         node->publish_groups(node);
-    notifications_call_ended(node); /* has the node's listener called, even if no notification is queued */
+
+    /* Before the event loop sleeps again, have it run the callback that wakes the threads whose calls have ended. */
+    notifications_call_ended(node);
 
     /* This comes last, because on_done may free the call. */
     call->on_done(call, call->arg);

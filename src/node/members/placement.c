@@ -199,7 +199,7 @@ static void keep_allowed_holders(struct planner *planner, struct members_place *
  * first, and stops at the first one that need not or cannot move. */
 static void spread_zones(struct planner *planner, struct members_place *place)
 {
-    /* Each iteration moves one replica, so the greatest number of replicas bounds the loop. */
+    /* Each iteration moves one replica, and a slot has at most RAFT_MEMBERS_MAX replicas. */
     for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && place->count > 1; i++) {
         struct holder *from = find_best_to_remove(planner, place);
         bool shares_zone = count_in_zone(planner, place, from->zone, /* not_counted */ from->id) > 0;
