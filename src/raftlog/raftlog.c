@@ -1049,7 +1049,7 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t slot_number, uint64_t a
     const struct slot_log *slot = &log->slots[slot_number];
     uint64_t index = MAX(after, slot->base) + 1;
 
-    /* Only the entries up to unordered_to can be lost. */
+    /* A lost entry has the place 0. All entries above slot->unordered_to are known to exist, so stop there. */
     while (index <= slot->unordered_to && *place_at(slot, index) != 0)
         index++;
     uint64_t ret = index <= slot->unordered_to ? index : 0;

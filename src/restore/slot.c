@@ -334,7 +334,8 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     if (!is_intact && !attempt->is_interrupted)
         warn_of_damaged_slot(slot->restore, file->source, "is damaged", file->damage.text);
 
-    /* Remember what the merge has got in full, so that is_superseded can skip the older files that add nothing. */
+    /* If all rows of the attempt were passed to the merge, remember which part of the log they cover. Older files that
+     * add nothing to this part can then be skipped (is_superseded). */
     if (attempt->feeds_merge && is_intact) {
         slot->last_merged_pos = attempt->version.pos;
         slot->last_merged_since = attempt->since; /* not 0 for a differential backup */
@@ -343,7 +344,9 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     bool is_usable = is_intact || (attempt->can_decide && !attempt->has_damaged_rows);
     assert(attempt->feeds_merge || slot->has_deciding_source); /* no rows are skipped until a source has decided */
     if (is_usable) {
-        slot->must_merge_next_file = false; /* one usable file is enough to cross-check a data directory */
+        /* If the deciding source is a data directory, it may be a stale copy that has missed deletes. This flag makes
+         * the merge read one usable backup file to learn of such deletes. That is now done. */
+        slot->must_merge_next_file = false;
         accept_source(slot, attempt->version);
         return OK;
     }
@@ -504,9 +507,10 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     if (result->lacks_old_records)        /* no source had the delete records that a differential backup left out */
         ranges_add(&report->without_old_records, slot->slot, slot->slot);
 
-    /* Normally the slot counts for report->known_ms, the time up to which the whole restore is complete. Two kinds of
-     * slots are listed separately instead. An empty slot had no usable source. An outdated slot was restored from an
-     * older source, because a newer one, by log position or by time, was damaged. */
+    /* report->known_ms is the time up to which the whole restore is complete: the lowest known_ms of the slots. Two
+     * kinds of slots are left out of this minimum, and listed separately. An empty slot had no usable source. An
+     * outdated slot was restored from an older source, because a newer source (by log position or by time) was
+     * damaged. */
     bool was_newest_damaged =
         pos_is_newer(slot->newest_damaged.pos, slot->deciding.pos) || slot->newest_damaged.known_ms > known_ms;
     if (!slot->has_deciding_source) {

@@ -244,10 +244,10 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
 
-    /* The loop repeats only to skip frames whose body is larger than reader->skip_above_bytes. For such a frame,
-     * read_frame returns nothing, and sets bytes_to_skip to its size. The next round discards these bytes, and reads
-     * the frame after them. If only some of the bytes have arrived, the buffer is then empty: read_frame sets *ret_has
-     * to false, and later calls discard the rest.
+    /* Normally this loop runs once. It repeats only if the reader is set to ignore large frames (skip_above_bytes), and
+     * read_frame meets one. read_frame then returns no frame, and sets bytes_to_skip to the frame's size. The next
+     * round discards these bytes, and reads the following frame. Bytes of the large frame that have not arrived yet are
+     * discarded by later calls.
      *
      * Whenever read_frame returns a frame or an error, bytes_to_skip is 0, so the loop ends. */
     enum err err;

@@ -12,8 +12,8 @@
  *
  * It follows that once a line is stored, an earlier line of its channel that has failed can never be stored. So
  * after a line has failed, no more lines of its channel are sent. If the channel of the failed line is unknown, the
- * import goes on, but keeps back the lines that would be stored twice if the user corrected that line and imported
- * again (track_stray_line in import_input.c).
+ * import goes on. But correcting that line may shift the import positions of later lines, and a second import would
+ * then store them again. So those later lines are not sent (track_stray_line in import_input.c has an example).
  *
  * In a dry run, the server only checks the form of the lines, and the workers predict the results.
  *

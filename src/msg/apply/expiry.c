@@ -129,9 +129,9 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
     if (row->body.expire_s == 0 && slot->rules.count == 0 && head->row.retention.len == 0)
         return;
 
-    /* due_ms becomes the earliest time at which the scheduler must check the channel. Begin with the end of the
-     * message's ttl (expire_s) plus a grace period, or MSG_NEVER if it has no ttl. The channel's limits may lower that
-     * time below. */
+    /* due_ms is when the scheduler must check the channel. Begin with the end of the message's ttl (expire_s), or
+     * MSG_NEVER if it has no ttl. The channel's limits may lower due_ms below. A short grace period is added to each
+     * time, so that one delete can remove several expired messages. */
     struct msg_due due = {.channel = head->channel,
                           .due_ms = due_ms_with_grace(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)),
                           .ttl_from_ms = MSG_NEVER};
@@ -184,8 +184,8 @@ enum err rules_read(struct store *store, const struct store_snapshot *snapshot, 
     return OK;
 }
 
-/* Sets the rules of a slot in memory. Slots with the same rules share one copy in msg->rule_sets, which has the encoded
- * rules in `bytes`, and the decoded ones in `derived`. */
+/* Sets the rules of a slot in memory. Slots with the same rules share one copy, which is kept in the table
+ * msg->rule_sets. The table's key (`bytes`) is the encoded rules, and its value (`derived`) is the decoded rules. */
 static void rules_set_in_memory(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
 {
     struct buf encoded = BUF_INIT;

@@ -187,8 +187,11 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
     return err == OK ? merge_check_read(merge, iter_err, why) : err;
 }
 
-/* Returns the new value of row_channel.skipped: the seqs that were skipped before, those of the lost messages, and
- * `margin`, the seqs that the restore skips after the channel's last one. The caller frees the data of the result. */
+/* Returns the encoded list of the channel's skipped seqs, for row_channel.skipped. The list has the seqs that were
+ * skipped before, the seqs of the lost messages, and `margin`. The caller frees the data of the result.
+ *
+ * `margin` is a range right after the channel's last known seq. The old cluster may have used these seqs after the
+ * backup was made, so new messages must not get them. */
 static struct bytes encode_skipped(const struct listed_channel *channel, struct range margin)
 {
     const struct ranges *lost = &channel->merged->missing;
@@ -202,14 +205,14 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
             ranges_add(&skipped, range.start, range.end);
     }
 
-    /* The list is limited to SKIPPED_RANGES_MAX ranges. Every lost seq also lies in a deleted range, so one that does
-     * not fit will look deleted instead of skipped. The margin is added even to a full list. It is empty (start > end)
-     * if the channel has never had a message. */
+    /* Add the lost seqs, but stop at SKIPPED_RANGES_MAX ranges to keep the channel row small. A lost seq that does not
+     * fit will look deleted instead of skipped. */
     for (size_t i = 0; i < lost->count && skipped.count < SKIPPED_RANGES_MAX; i++)
         ranges_add(&skipped, lost->items[i].start, lost->items[i].end);
     bool is_full = skipped.count >= SKIPPED_RANGES_MAX;
     assert_in_tests(is_full || ranges_size(&skipped) >= ranges_size(lost)); /* no lost seq counts as deleted */
 
+    /* The margin is empty if the channel has never had a message. */
     if (margin.start <= margin.end)
         ranges_add(&skipped, margin.start, margin.end);
     struct bytes ret = skipped_encode(&skipped);
@@ -298,6 +301,7 @@ enum err channels_finish(struct msg_merge *merge, struct why *why)
         has_lost |= channel->merged->missing.count > 0;
     }
 
+    /* A client may send a lost message again. Remove the rows by which that send would be taken for a duplicate. */
     if (err == OK && has_lost)
         err = remove_dedup_rows_of_lost(merge, snapshot, why);
     store_snapshot_free(merge->options.store, snapshot);

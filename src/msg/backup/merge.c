@@ -173,9 +173,9 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
     struct merged_channel *merged = merged_of(merge, channel);
     const struct listed_channel *in_source = catalog_find(merge->source, channel->name);
 
-    /* Collect the seqs that the source knows as deleted. If the source lacks the channel, although it was made after
-     * the channel was created, then the channel was forgotten, and all its seqs are gone. A channel's number has the
-     * form of a message id, and contains the log index of the channel's creation. */
+    /* Collect the seqs that the source knows as deleted. If the source lacks the channel, look at the log index of the
+     * channel's creation, which is part of row.number. A source from before that index never had the channel. In a
+     * later source, the channel must have been forgotten, so all its seqs are gone. */
     struct ranges gone = {0};
     if (in_source != NULL)
         ranges_add_all(&gone, in_source->deleted.items, in_source->deleted.count);

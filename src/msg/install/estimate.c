@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Estimates how much a delta and a full install of a slot would send, so that the leader can choose between them. This
- * takes a few seeks per channel, which is little compared with the transfer. Payload bytes come from the running totals
- * in the message rows. They are exact unless the messages since the base were edited, or have more than
- * DELETED_RANGES_MAX deleted ranges between them. The other bytes of a row are estimated by a constant.
+ * Helps the leader choose how to update a replica that is far behind: by sending all rows, or only the changes. This
+ * file estimates the size of both transfers, with a few seeks per channel.
+ *
+ * Payload bytes come from the running totals in the message rows. They are exact unless the messages since the base
+ * were edited, or have more than DELETED_RANGES_MAX deleted ranges between them. The other bytes of a row are estimated
+ * by a constant.
  *
  * Terms:
  * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
@@ -60,9 +62,9 @@ static enum err measure_messages_from(struct estimate *estimate, uint64_t first,
     if (err != OK)
         return source_fault(estimate->source, err, "messages", why);
 
-    /* The bytes from `first` on are the channel's running total minus the total before `first`. To get the latter,
-     * subtract the message's own size from the total in its row. Totals count the original size, so take off what edits
-     * have added (the excess). */
+    /* The difference of two running totals gives the bytes without reading every message. The total in `row` includes
+     * the message `first` itself, with the size that it had before any edit. Subtract that size to get the total before
+     * `first`. */
     uint64_t unedited_payload_bytes = row.body.payload.len - row.edit.excess.bytes;
     uint64_t bytes_before_first = row.totals.bytes - unedited_payload_bytes;
     uint64_t bytes = view->totals.bytes - bytes_before_first;

@@ -407,8 +407,9 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
     for (uint32_t records_read = 0; err == OK && store_iter_next(iter); records_read++) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
 
-        /* The first record is taken even if the answer is full, so that the reader makes progress. But the limit on
-         * edits must never be exceeded, and a scan earlier in this answer may have reached it already. */
+        /* The first record is taken even if the answer has reached its size limit, so that the reader makes progress.
+         * The limit on edits is strict, and applies to the first record too: the answer may already have edits from the
+         * index of edited messages. */
         bool is_at_count_limit = records_read == RECORDS_MAX || lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
         lookup->change->more = is_at_count_limit || (records_read > 0 && is_full(lookup));
         if (lookup->change->more)
@@ -618,21 +619,24 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
     struct msg_change *change = lookup->change;
     struct msg_position *position = &lookup->position;
 
-    /* An answer reports deletes as whole records, or as plain ranges in `deleted`. Sort these ranges, and remove the
-     * seqs that the records already cover. */
+    /* The answer has two lists of deletes: records from the delete log, and plain ranges of seqs (`deleted`). No seq
+     * should be in both. So sort and merge the ranges, and take out the seqs that the records cover. */
     range_list_merge(&lookup->deleted);
     range_list_merge(&lookup->covered_by_records);
     if (lookup->covered_by_records.count > 0)
         lookup->deleted = range_list_without(&lookup->deleted, &lookup->covered_by_records, lookup->arena);
 
+    /* change->start is the position before the delete log and the new messages were read, and `position` is the one
+     * after. Clear their unused fields, so that their encoded forms are short. */
     normalize_position(&change->start);
     normalize_position(position);
     remove_duplicate_edits(lookup);
     change->next = *position;
 
-    bool is_new_reader = reader->position.history != position->history; /* only history 0 can differ here */
+    /* A new reader has sent history 0. It always gets an answer, even if the channel is empty. */
+    bool is_new_reader = reader->position.history != position->history;
     bool has_deletes_or_edits = lookup->deleted.count > 0 || change->records_count > 0 || change->edited_count > 0;
-    bool has_new_seqs = position->seq > change->start.seq; /* `start` is from before phase 2 */
+    bool has_new_seqs = position->seq > change->start.seq;
     change->is_changed = is_new_reader || has_deletes_or_edits || has_new_seqs || change->more;
     if (!change->is_changed)
         return OK;
@@ -643,8 +647,8 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
     change->first_seq = lookup->view.first_seq;
     change->last_seq = lookup->view.last_seq;
 
-    /* Count the messages that the reader has not read. For each deleted range that this has to look at, it adds 1 to
-     * lookup->bytes, so that max_bytes limits this work too. */
+    /* Count the unread messages. This may have to read many deleted ranges. Each range is charged as one byte of the
+     * answer (lookup->bytes), so that the query's size limit also limits this work. */
     return view_count_above(&lookup->view, reader->read_seq, &change->unread, &change->unread_is_lower_bound,
                             &lookup->bytes, why);
 }

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Plans FORGET commands: finds the channels without messages, and the users who have written in them, whose rows in the
- * index of users ("user rows") must be removed too. The keys of user rows begin with the user, so a plan must read all
- * user rows of the slot. To spread this cost, one plan covers a large part of the slot's channels.
+ * Finds the empty channels that a delete job should remove, and builds a FORGET command for each.
+ *
+ * The index of users has a "user row" for each user and each channel in which that user has written. A FORGET command
+ * must remove the channel's user rows too, so it lists their users. The index is sorted by user, so finding the users
+ * of a channel means reading the whole index. One query therefore handles many channels at once.
  *
  * Terms:
  * - To forget a channel is to remove an empty channel together with its name. A plan is the result of one query:
@@ -48,14 +50,14 @@ static struct bytes channel_key(struct channel channel, struct buf *space)
     return buf_bytes(space);
 }
 
-/* Adds a channel to the candidates if it is selected, was created before the log index query->below_index, and has
- * no messages. */
+/* Adds a channel to the candidates if it is selected, has no messages, and was created before the job began.
+ * query->below_index is the Raft log index at which the job began. */
 static enum err add_if_candidate(struct forget_planner *planner, struct channel channel, const struct row_channel *row,
                                  struct why *why)
 {
     const struct msg_forgets_query *query = planner->query;
 
-    /* A channel's number has the form of a message id, with the log index at which the channel was created. */
+    /* row->number contains the log index at which the channel was created, in the same bits as in a message id. */
     uint64_t created_index = message_id_log_index(row->number);
     /* A channel is empty if all its seqs, 1 to last_seq, are deleted. */
     bool has_messages = row->deleted_count != row->last_seq;
@@ -64,8 +66,8 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
     if (!selection_has_channel(&query->selection, channel))
         return OK;
 
-    /* A send does not write the channel row, so load the real last seq. If it differs from the row's, the channel has
-     * new messages and is no candidate. */
+    /* row->last_seq may be out of date, because storing a message does not update the channel row. So load the real
+     * last seq into the view. If the two differ, the channel has new messages and is no candidate. */
     enum err err = view_move_with_row(&planner->view, channel, row, why);
     if (err != OK || planner->view.last_seq != row->last_seq)
         return err;
@@ -176,10 +178,12 @@ static enum err collect_users_of_candidates(struct forget_planner *planner, stru
         if (candidate == NULL)
             continue;
 
-        /* A command can name FORGET_USERS_MAX users; any others are left for a later plan. If the job selects by user,
-         * that plan can find the channel only through the user row of a selected user. So the first such user is set
-         * aside, and make_commands adds that user only to the channel's final command. The - 1 keeps a place free for
-         * this. */
+        /* A command can list at most FORGET_USERS_MAX users. A channel with more users needs further commands, so the
+         * job must find the channel again later.
+         *
+         * A job that selects by user, say Alice, finds the channel through Alice's user row. Her row must therefore be
+         * removed last. So keep her apart in selected_user, and leave one place in the list free. make_commands adds
+         * her once all remaining users fit into one command. */
         if (candidate->selected_user.len == 0 && is_selected_user(&planner->query->selection, from_uid))
             candidate->selected_user = arena_copy(planner->arena, from_uid);
         else if (candidate->users_count < FORGET_USERS_MAX - 1)

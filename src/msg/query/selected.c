@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds the messages of a selection (base/selection.h).
+ * Searches the channels of a slot for the messages that match a selection (base/selection.h), such as "all that Alice
+ * wrote before May".
  *
  * If the selection names users, the index of users gives their channels, and each channel is read from the first
  * message of these users on. Otherwise all channels that match are read. Log indexes and timestamps ascend with the
@@ -244,6 +245,8 @@ static enum err visit_channel(struct selected_search *walk, struct channel chann
             add_channel(walk, (struct msg_selected_channel){.channel = channel});
         else
             err = walk_messages(walk, channel, first_seq);
+
+        /* The dry run of a delete job reports how many empty channels a legal hold would keep it from removing. */
         if (err == OK)
             err = count_if_held_and_empty(walk, channel);
     }

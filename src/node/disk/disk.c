@@ -661,8 +661,8 @@ static void watch_race(struct node *node)
     /* This node has taken too long, and the race ends. */
     race->index = 0;
     if (disk->is_outrun)
-        /* The node already avoids leading because of earlier races, and is still slow. It may lead again only
-         * NODE_READ_CALM_MS after last_late_read_ms, so this prolongs the wait. */
+        /* The node already avoids leading, and has timed the entry only to learn whether its reads are still slow. They
+         * are, so restart the wait of NODE_READ_CALM_MS after which the node may lead again. */
         disk->last_late_read_ms = node->now_ms;
     else if (race->has_quick_peer)
         lose_race(node);

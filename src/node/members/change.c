@@ -234,11 +234,11 @@ static enum err edit_row(struct members *table, node_id id, enum err (*edit)(str
 }
 
 /* Lets the member `id` take over from `old`, a member with the same name that is down. In `next`, `id` gets the slots
- * of `old`, its state (so a draining node stays draining), and its zone if `id` has none. `old` must be a row of the
- * current table, because `next` may already mark that member as leaving.
+ * and the state of `old` (so a draining node stays draining). If `id` has no zone, it gets the zone of `old` too. `old`
+ * must point into the current table, because `next` may already have changed its state to leaving.
  *
- * This is used instead of place_slots, which spreads all slots anew. That could move replicas to other nodes that have
- * lost their disks too. */
+ * The other members keep their slots. Several nodes may have lost their disks at once, and spreading all slots anew
+ * could move replicas to such a node before it has been replaced. */
 static void inherit_slots(const struct node *node, const struct members_row *old, struct members *next, node_id id)
 {
     assert(old->id != id);
@@ -572,9 +572,8 @@ static enum err check_no_running_operation(const struct node *node, const struct
     if (change->dry_run || is_allowed_during_operation(node, change))
         return OK;
 
-    /* Slots move only while an operation is running, or while a cancelled one is undone. In the other states, do not
-     * rely on moving_count below: a new leader of slot 0 counts every slot as moving until the other nodes have
-     * reported. */
+    /* If there is no operation, or it is done, there is nothing to wait for. The count below could wrongly refuse the
+     * change: a new leader of slot 0 counts every slot as moving until the other nodes have reported. */
     if (operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE)
         return OK;
 

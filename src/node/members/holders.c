@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares the nodes that should hold a slot with those that do. The member table gives the slot's *place*, which are
- * its voters. The slot's Raft configuration says which nodes hold it now.
+/* Compares the nodes that should hold a slot with those that do. The member table lists the cluster's nodes, and says
+ * which of them should hold each slot: the slot's *place*. The slot's Raft configuration says which nodes hold it now.
  *
  * Terms:
  *   - slot: a shard of the data, with its own Raft group (struct group). A node *holds* it if the node has a
@@ -102,9 +102,8 @@ void members_config_changed(struct group *group)
 
     group->place = place_of(node, group->slot);
 
-    /* This node's copy of the Raft configuration is not enough to tell whether it holds the slot. When the leader
-     * removes a replica, that replica may never receive the entry that says so, and its copy lists it for ever. So the
-     * member table must assign the slot to this node too. */
+    /* When the leader removes this node from the slot, this node may never receive the log entry that says so.
+     * is_in_config then stays true for ever. So also require that the member table assigns the slot to this node. */
     bool holds = is_in_config && is_assigned_here(group) && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes old deduplication records, with which a retry of a client_msg_no is recognized. The records are grouped
- * into generations. Every quarter of dedup_window_ms the leader proposes a new generation, and that command removes
- * the generations that are older than the whole window.
+/* Makes old deduplication records expire. Such a record remembers the client_msg_no of a stored message, so that a
+ * retry within dedup_window_ms does not store the message twice. The records of one period of time form a *generation*.
+ * Every quarter of the window, the leader proposes a Raft command that starts a new generation. The same command
+ * removes the generations that are older than the whole window.
  *
  * After the clocks were set back, the newest generation can be dated in the future, and nothing would expire until
  * that date. The leader then proposes a new generation, which resets the dates of the earlier ones to the current
@@ -50,8 +51,8 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
     if (node->now_ms - upkeep->generation_checked_ms < interval_ms)
         return;
 
-    /* If the slot's state is not in memory, reads_are_ready has another thread read it, and returns false. A later call
-     * then tries again. The gate keeps track of that read between the calls. */
+    /* msg_get_slot_state below must not wait for the disk. If the state is not in memory, reads_are_ready has another
+     * thread load it, and returns false. generation_gate remembers the pending read until a later call tries again. */
     if (!reads_are_ready(&upkeep->generation_gate, group, prefetch_state, /* arg */ 0))
         return;
     upkeep->generation_checked_ms = node->now_ms;
@@ -66,9 +67,9 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
     if (err != OK)
         return;
 
-    /* dedup_started_ms is the date of the newest generation. If it is at least quarter_ms in the future, the clocks may
-     * have been set back. Believe that only when it has lasted for FUTURE_WAIT_MS. future_since_ms is when it was first
-     * seen, or 0 while the date is normal. */
+    /* dedup_started_ms is when the newest generation began. If that is at least quarter_ms in the future, either the
+     * clocks were set back, or this node's clock is briefly behind. To rule out the second case, act only after the
+     * date has stayed in the future for FUTURE_WAIT_MS. future_since_ms is the start of this wait, or 0. */
     if (state.dedup_started_ms < time_ms + quarter_ms)
         upkeep->future_since_ms = 0;
     else if (upkeep->future_since_ms == 0)
