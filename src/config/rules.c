@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the rules that the table of options cannot express: the syntax of addresses and lists, and constraints
- * between options. It also parses cluster.members, and derives this node's name and addresses from it.
+/* Validates the server's configuration after all options have been read: checks the syntax of addresses and lists, and
+ * that the options fit together. It also parses cluster.members, and derives this node's name and addresses from it.
  *
  * Terms: A member is a node of the cluster; 'cluster.members' lists each one's name and the address at which the
  * other nodes reach it. A node listens on one address, and may advertise another for others to connect to. An option

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The manual page in man(7) format, from the tables of commands, flags and exit codes.
+/* Generates the manual page of the command-line tool lethectl, in man(7) format, from the tables of commands, flags and
+ * exit codes.
  *
- * The requests of roff that it uses: .SH begins a section, .SS a subsection, and .TP an indented paragraph whose
- * first line is its tag. \fB, \fI and \fR switch to bold, italic and regular type. */
+ * The markup: .SH begins a section, .SS a subsection, and .TP an indented paragraph whose first line is its tag. \fB,
+ * \fI and \fR switch to bold, italic and regular type. */
 #include "ctl/help.h"
 
 /* Appends text, escaped for roff. Backslashes and hyphens are special there, and so is a dot or an apostrophe at the

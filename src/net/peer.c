@@ -594,7 +594,8 @@ static void record_hello(struct net_peer *peer, const struct hello *hello, uint1
 
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
 {
-    /* Compare the start counters now, because record_hello overwrites peer->boot with hello->boot. */
+    /* A changed start counter means that the peer's previous process is gone. Compare now, because record_hello
+     * overwrites peer->boot. */
     bool is_restarted = COUNT_GET(peer->boot) != hello->boot;
 
     /* A new link replaces the old one, which the peer has given up. */

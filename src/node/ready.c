@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Takes the output of each group's Raft core (an *update*, struct raft_update) and carries it out. The order within
- * an update matters; labels such as R9 name the safety rules in src/raft/README.md.
+/* Does the I/O that the Raft algorithm asks for: writes log entries, sends packets, and has committed entries applied.
+ * The algorithm hands over this work as an *update* (struct raft_update). The order within an update matters; labels
+ * such as R9 name the safety rules in src/raft/README.md.
  *
  * 1. Truncation, entries and hard state go into the same write batch (R9). The update has a *ticket*: a sequence
  *    number (update->seq) that the disk thread reports when the batch is durable.
@@ -442,13 +443,14 @@ static void carry_out_update(struct group *group)
     uint64_t tail_bytes_before = group->tail.bytes;
     assert(node->tail_bytes >= tail_bytes_before);
 
-    /* Compare the update with the group now, because the steps below overwrite its leader, role and term. If the leader
-     * has changed, also record whether that was a planned transfer, so that it is not reported as an outage. */
+    /* Detect a change of leader now, before copy_leader_and_role overwrites the old values in `group`.
+     * group_detect_handover records whether the change was planned, so that a planned change is not reported as an
+     * outage. */
     bool is_leader_changed = update.leader != group->leader || update.role != group->role;
     group_detect_handover(group, update.leader, update.term);
 
-    /* Step 1: write the log. The core only borrows the payloads of new entries, so the group has kept a reference to
-     * each since it arrived. After add_writes, the log tail has its own references, and these can go. */
+    /* Step 1: write the log. The payloads of new entries are reference-counted, and the group has kept them alive so
+     * far. add_writes gives the log tail its own references, so the group's references can then be released. */
     add_writes(group, &update);
     group_release_payloads(group);
     if (update.flags & RAFT_UPDATE_CONFIG)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates and frees a group, and handles the driver's main events: ticks, finished writes and incoming packets. The
- * term of every packet is checked here (thesis 3.3) before a recv_* function gets the packet.
+/* The main entry points of Raft, the algorithm by which several nodes agree on one log. This file creates and frees the
+ * Raft state, and handles timer ticks, finished disk writes and incoming packets. The term of every packet is checked
+ * here (section 3.3 of Ongaro's Raft thesis) before a recv_* function gets the packet.
  *
  * Terms:
  * - A group (struct raft) is this node's part in the Raft consensus of one slot, which is a shard of the data.

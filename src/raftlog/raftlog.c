@@ -446,9 +446,12 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
         err = seal_last_segment(log, why);
     FAILPOINT("raftlog.sealed");
 
-    /* Write the header, followed by log->first_write, which prepare_segment has filled with the state of all slots.
-     * record_finish adds the checksums. They depend on a new random number in the header, the secret. There is no sync
-     * here: the next synced write makes these bytes durable too. */
+    /* Write the segment's header and its first batch, log->first_write, which prepare_segment has filled with the state
+     * of all slots. The next synced write will make both durable.
+     *
+     * record_finish adds the checksums to the batch. They depend on a random secret in the header, so that a client
+     * cannot send a message that looks like a valid record. The last checksum is kept in log->chain, because the next
+     * batch must repeat it to show that it follows this batch. */
     if (err == OK) {
         uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
@@ -766,8 +769,9 @@ static size_t read_run(struct raftlog *log, struct segment_chunk *chunks, size_t
     return len;
 }
 
-/* Before a move, loads the parts of the oldest segment that have entries of the slots in [first_slot, end_slot) into
- * move->chunks.
+/* A move is about to copy the entries of the slots [first_slot, end_slot) out of the oldest segment. This function
+ * reads those entries ahead into the buffer move->runs. move->chunks says where each part of the file is in that
+ * buffer.
  *
  * A move blocks all writes, so it must be quick. A read for each entry is slow if there are many, and a read of the
  * whole file is wasteful if there are few. So the segment is divided into chunks of CHUNK_BYTES, and adjacent chunks
@@ -777,7 +781,7 @@ static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_s
 {
     const struct segment *oldest = &log->segments[0];
     size_t chunks_count = (size_t)((oldest->bytes + CHUNK_BYTES - 1) / CHUNK_BYTES), used_chunks_count = 0;
-    free(move->chunks); /* those of the previous segment: a renewal uses one struct move for several */
+    free(move->chunks); /* `move` may have been used for an earlier segment */
     struct segment_chunk *chunks = move->chunks = alloc_array(chunks_count, sizeof(*chunks));
     for (uint32_t i = first_slot; i < end_slot; i++)
         used_chunks_count += count_in_chunks(log, &log->slots[i], chunks);
@@ -794,7 +798,7 @@ static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_s
         for (to = from; to < chunks_count && chunks[to].entries_count > 0; to++)
             entries_count += chunks[to].entries_count;
 
-        /* A single entry is cheaper to read by itself, which the move does for every entry that is not loaded. */
+        /* Do not load a whole chunk for a single entry. The move will read that entry directly from the file. */
         if (entries_count > 1)
             data += read_run(log, chunks, from, to, data);
     }
@@ -1173,7 +1177,10 @@ enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t
     log->next_file_number = 1;
 
     enum err err = raftlog_load(log, why);
-    log->move_budget_bytes = (int64_t)raftlog_bytes(log); /* moves may at first write as much as the files hold */
+
+    /* A budget limits how many bytes raftlog_move may copy. Start with enough to copy the whole log once. */
+    log->move_budget_bytes = (int64_t)raftlog_bytes(log);
+
     if (err == OK && log->segments_count == 0 && !creates)
         err = ERR_NOT_FOUND;
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the range tombstones of a table from its file, because no function of RocksDB's C API shows them.
+/* Finds out which ranges of keys a RocksDB data file marks as deleted. RocksDB's C API does not show these marks, so
+ * this code parses the file itself.
  *
  * The format is RocksDB's BlockBasedTable in the version that rocks_options.c selects. The file ends with a footer,
  * which points to the metaindex block. If the table has range tombstones, that block points to the block that lists
@@ -45,7 +46,8 @@ static enum err read_at(struct table_file *file, uint64_t offset, uint64_t len, 
 }
 
 /* Reads and verifies the block that `handle` points to, and sets *ret_entries to a reader of its entries. That
- * reader is valid until the next read of the file. For ERR_CORRUPT, rocks_visit_range_tombstones sets `why`. */
+ * reader is valid until the next read of the file. Returns ERR_CORRUPT, without setting `why`, if the block is
+ * invalid. */
 static enum err read_block(struct table_file *file, struct bytes handle, struct reader *ret_entries, struct why *why)
 {
     struct reader place = reader_of(handle);
@@ -58,10 +60,12 @@ static enum err read_block(struct table_file *file, struct bytes handle, struct 
     if (err != OK)
         return err;
 
-    /* The `len` bytes of the block are: the entries, an array of le32 offsets of entries, and their le32 count. The
-     * trailer follows: u8 compression, and le32 checksum, the low half of the block's hash.
+    /* The buffer now holds:
+     *   the block (`len` bytes): entries | one le32 for each offset | le32 offsets_count
+     *   the trailer:             u8 compression | le32 checksum (the low half of the block's hash)
      *
-     * Read from the count on. The offsets are not used, but their size tells where the entries end. */
+     * `end` reads the last three fields. The offsets are an index into the entries. Only their number is needed here,
+     * to find where the entries end. */
     struct reader end = reader_of(bytes_of(file->buffer.data + len - LE32_BYTES, LE32_BYTES + TRAILER_BYTES));
     uint64_t offsets_count = reader_le32(&end);
     uint64_t array_bytes = LE32_BYTES * (offsets_count + 1); /* with the count itself */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements jvalue.h with a recursive descent parser. JVALUE_MAX_DEPTH limits the recursion and JVALUE_MAX_VALUES
- * the nodes. To find duplicate keys, all open objects share one stack with at most JVALUE_MAX_MEMBERS keys.
+/* Parses JSON text into a tree of nodes (struct jvalue), by recursive descent. JVALUE_MAX_DEPTH limits the recursion
+ * and JVALUE_MAX_VALUES the nodes. To find duplicate keys, all open objects share one stack with at most
+ * JVALUE_MAX_MEMBERS keys.
  *
  * Each parse function reads at p->at, and moves it past what it has read. `depth` is the number of arrays and
  * objects around the value. A node (struct jvalue) is made only for values down to p->node_depth. For a deeper

@@ -386,11 +386,11 @@ static void send_page(struct request *req, struct channels_state *state)
     }
 
     /* A page can end before the end of the list for two reasons: a channel did not fit (the bound), or reading gave up
-     * in a long run of empty channels (the horizon). The one that sorts first counts.
+     * in a long run of empty channels (the horizon). If both happened, the page ends at the lower of the two ranks.
      *
-     * If that is the horizon, the next page begins after it. For example, the page ends with "c", and the empty
-     * channels "d" to "m" were skipped: continuing after "c" would only read those again. CURSOR_TIME stays 0, because
-     * only a list by name has a horizon. */
+     * If the page ends at the horizon, the next page continues from there. For example, its last channel is "c", and
+     * the empty channels "d" to "m" were skipped: continuing after "c" would only read those again. CURSOR_TIME stays
+     * 0, because only a list by name has a horizon. */
     bool is_full = has_rank(&state->bound) && !is_past_horizon(state, &state->bound.rank);
     if (!is_full && has_rank(&state->horizon)) {
         next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;

@@ -229,8 +229,9 @@ static void on_replicas_answered(struct request *req)
         reply_or_wait(req);
 }
 
-/* The second step of a round. Runs when slot 0, which stores the consumers, has returned them. Finds out which of them
- * have confirmed the delete. Then asks the replicas how far they are, or ends the round if that is known. */
+/* Continues a request for the status of a delete, after the list of consumers has been read from slot 0. Works out
+ * which consumers have confirmed the delete. Then, if necessary, asks the replicas whether they have applied and purged
+ * the delete. */
 static void on_consumers_read(struct request *req)
 {
     struct status_state *state = req->state;
@@ -244,13 +245,15 @@ static void on_consumers_read(struct request *req)
     enum err err = confirmations_compute(req, &this_delete, &state->confirmations, /* why */ NULL);
     (void)err; /* if slot 0 could not be read, the reply says that the consumers are unknown */
 
-    /* The replicas have nothing to add if the proof says that all have purged the delete. And they are asked only once
-     * in a round: if their reports are newer than the proof, the round repeats its reads and gets here a second
-     * time. */
+    /* Do not ask the replicas if the proof already says that all have purged the delete.
+     *
+     * Also do not ask them twice in a round. If their answers show that state->proof is out of date,
+     * on_replicas_answered reads the proof and the consumers again, so this function runs a second time. */
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
-        req->timeout_start_ms = clock_mono_ms(); /* restarts the request's timeout, which a wait may exceed */
+        /* The client may wait for the delete longer than a request's timeout, so give this call a fresh timeout. */
+        req->timeout_start_ms = clock_mono_ms();
         request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
         req->call.replicas.delete_index = state->log_index;
         request_wait_calls(req, &req->call, 1, on_replicas_answered);
@@ -510,10 +513,12 @@ static enum err write_slot_records(struct request *req, struct slot_scan *scan, 
     }
     arena_done(&arena);
 
-    /* A floor and an applied index belong to one slot's log, so the reply has them only if it lists a single slot. */
+    /* Remember the floor for the end of the reply, and the log index after which the list continues. */
     state->floor = found.floor;
     state->query.since_index = found.more ? found.next_index : 0; /* 0: start of the next slot */
     scan->has_more_items = found.more;
+
+    /* Each slot has its own applied index, so a list of several slots has no single value for this header. */
     if (state->is_one_slot)
         reply_set_applied_header(req, found.applied_index);
     return OK;

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Applies PROOF, which records in the slot what its leader has learned from all nodes: up to which log index they have
- * applied the log, up to which they have purged its erasures, and up to which they have purged all its deletes.
+ * Records when deleted messages were gone from the files of all nodes, so that clients can be told.
+ *
+ * A slot's leader asks the nodes for their progress, and writes the result to the log as a PROOF command. The command
+ * has three log indexes: all nodes have applied the log up to `applied`, purged the erasures up to `erased`, and purged
+ * all deletes up to `purged`.
  *
  * These facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So
  * the values never go back, and whoever reads them need not ask any other node. Each rise of the last two values also
@@ -48,7 +51,8 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
     const struct command_proof *command = &entry->command->proof;
     struct msg_proven *proven = &slot->state.proven;
 
-    /* A valid command reports only on entries before its own. Any other command is ignored. */
+    /* The leader collected the nodes' progress before it appended this entry. So a command which claims that the nodes
+     * had already applied this entry is invalid, and is ignored. */
     if (command->applied < entry->index) {
         /* Record the time of each advance: `erased` is for the purge of erasures, `purged` for that of all deletes. */
         if (command->erased > proven->erased)
@@ -132,8 +136,9 @@ enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum 
     struct row_proof row = {0};
     enum err err = slot_read_state(msg->store, snapshot, slot, &state, why);
 
-    /* If the slot is purged that far, the first proof that covers log_index says when, and so it must exist. If not,
-     * `row` stays zero. */
+    /* state.proven says up to which log index all nodes have purged. If that includes this delete, read the time of the
+     * purge from the first proof that covers log_index. Each advance of the purge stores a proof, so a missing proof
+     * means corruption. For a delete that is not purged yet, `row` stays zero. */
     if (err == OK && log_index <= proven_purged(state.proven, scope)) {
         err = proofs_find(msg->store, snapshot, slot, scope, log_index, &row);
         if (err != OK)

@@ -9,8 +9,9 @@
  * Errors: ERR_NOT_FOUND, and those of store_visit_proofs */
 MUST_USE enum err proofs_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               enum purge_scope scope, uint64_t log_index, struct row_proof *ret);
-/* Removes the proofs that were recorded up to the log index `floor`, except the newest of them in each scope. That one
- * must stay, because some delete jobs are kept beyond the floor, and still need a proof to report their purge.
+/* When the records of deletes and of ended delete jobs expire up to the log index `floor`, this function removes the
+ * proofs up to `floor` too. But some jobs do not expire, such as a job that still blocks a user, and their status needs
+ * a proof. A proof covers all earlier deletes, so the last proof up to `floor` is kept in each scope.
  *
  * Adds the removals to `batch`. Sets *ret_removed_hash to the sum of the hashes of the removed rows, which the caller
  * subtracts from the digest. If batch is NULL, the rows are only read, to check them for damage.

@@ -161,9 +161,9 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
                        sink->slot, options->base, options->target.index, applied.index);
     }
 
-    /* If an earlier install is unfinished, load_progress returns OK, and `sink` now describes that earlier install,
-     * while `options` describes the new one. The new delta continues from the loaded tally. That is impossible if the
-     * earlier install was:
+    /* An earlier install may have been interrupted. If so, load_progress loads that install's kind, target and tally
+     * into `sink`, and returns OK. The new delta (`options`) then continues from that tally, unless the earlier install
+     * was:
      * - a full install, which has removed the rows on which a delta builds;
      * - a delta with a later target that has written rows. They may be too new, and cannot be taken back. */
     err = load_progress(sink, why);
@@ -238,7 +238,8 @@ enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct st
     static const struct row_applied nothing_applied;
     assert(marker.len != 0);
 
-    /* As in msg_sink_begin: write the pending changes of applied entries, and remove the slot from the caches. */
+    /* The slot's rows are about to be removed, so their cached copies must go too. Flush first, because slot_uncache
+     * requires that the slot has no unwritten changes. */
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * msg_recompute: the consistency check of a replica. It reads all rows of a slot in one snapshot.
+ * Checks this node's copy of a slot for database rows that are damaged or contradict each other. The entry point,
+ * msg_recompute, reads all rows of the slot in one snapshot.
  *
  * It recomputes the digest, the sum of the hashes of all rows that belong to the replicated state. Reading a
  * row checks its CRC. It also checks each channel from seq 1 on:
@@ -580,8 +581,11 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
     return loop_or_iter_error(check, err, iter_err, "delete log", why);
 }
 
-/* Adds the dedup rows to the digest. found[i], which must start at zero, gets the count and the summed hashes of the
- * rows in state->generations[i]. A row of any other generation should have been removed, and is an inconsistency. */
+/* Reads all dedup rows of the slot, and adds their hashes to the digest.
+ *
+ * state->generations[i] says how many rows a generation should have, and what their hashes should sum to. This function
+ * adds up the actual values in found[i], which must start at zero, so that the caller can compare the two. A row whose
+ * generation is not in `state` should have been removed, and is reported as an inconsistency. */
 static enum err sum_dedup(struct row_check *check, const struct slot_state *state,
                           struct generation found[MSG_GENERATIONS_MAX], struct why *why)
 {

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Forwards reads to another member when this node has no replica of the slot, or its replica is not readable: the
- * replica is receiving an install, is quarantined, or is in amnesia. The request has the call's queries (msg/remote.h).
- * It goes to the slot's leader or, if the leader cannot be reached, to another member. The response has the answers,
- * and node_answer returns them as if they had been read here.
+/* Forwards a read to another node (a member of the cluster) when this node has no usable copy of the data. It also
+ * answers the reads that other nodes forward here.
+ *
+ * A read is forwarded if this node has no replica of the slot, or if its replica is receiving an install, is
+ * quarantined, or is in amnesia. The request says what to read (msg/remote.h). It goes to the slot's leader or, if the
+ * leader cannot be reached, to another member. The response has the answers, and node_answer returns them as if they
+ * had been read here.
  *
  * A read has no effects. So if the link breaks, the leader changes, or the other replica is not readable either,
  * another member is asked, up to three times in all. After that the read is refused; its outcome is never unknown.
@@ -71,8 +74,7 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
         if (id == node->options.id || id == leader || id == call->priv.node_to_avoid)
             continue;
 
-        /* Skip a peer only if the link to it has broken. Silence does not show that it is down, because followers
-         * seldom send packets to each other. */
+        /* Skip a node whose connection has broken, because that node is probably down. */
         const struct peer *peer = node_find_peer(node, id);
         if (peer != NULL && !peer->is_link_broken && send_read(group, call, id))
             return true;
@@ -253,10 +255,11 @@ void query_response(struct group *group, struct node_call *call, const struct ca
         return;
     }
 
-    /* The slot has no leader, so other members would fail too. Wait for the next one. */
+    /* The slot has no leader, so other members would fail too. Retry the read later. If the call cannot wait any
+     * longer, it ends with the error below. */
     if (err == ERR_NO_LEADER) {
         stop_waiting_and_avoid_node(node, call);
-        call->priv.node_to_avoid = 0; /* allow asking the same node again: it may win the election */
+        call->priv.node_to_avoid = 0; /* undoes the "avoid" above: the same node may become the leader */
         if (leaderless_wait_to_retry(group, call))
             return;
     }
@@ -477,8 +480,8 @@ static void remote_read_forget(struct node_background_job *job)
     remote_read_free(CONTAINER_OF(job, struct remote_read, job));
 }
 
-/* Called when the READ call for another node has ended. That call reads no rows: it only waits until this node's store
- * is as up to date as requested. So this function reads the store, or starts the background job that does. */
+/* Answers a read that another node has forwarded here. `call` has just ended. Its task was to wait until this node's
+ * store is as up to date as the read requires, so the rows have yet to be read. */
 static void on_read_call_done(struct node_call *call, void *arg)
 {
     struct remote_read *remote = arg;
@@ -491,6 +494,7 @@ static void on_read_call_done(struct node_call *call, void *arg)
         return;
     }
 
+    /* A short read is done at once. A longer read would block the event loop, so it goes to a read thread. */
     if (answer_on_loop(remote)) {
         remote_read_send_answers(&remote->job);
         return;

@@ -299,8 +299,8 @@ void table_update_peers(struct node *node)
 
         notes[count].needs_table = true; /* the table is new, so announce it */
 
-        /* While this node was blank, the peer may have refused it for having a new data directory. Once this node
-         * has joined the cluster, that refusal is obsolete. */
+        /* A node that has lost its disk starts blank, and peers that remember its old data directory refuse its
+         * connections. Once the node has joined the cluster again, forget those refusals. */
         if (!members_is_blank(node))
             notes[count].refuses_our_directory = false;
         copy_row_to_peer(node, row, &peers[count]);
@@ -502,9 +502,9 @@ enum err table_boot(struct node *node, struct why *why)
     if (flaw != NULL)
         return why_set(why, ERR_CORRUPT, "the stored member table is invalid: %s", flaw);
 
-    /* The name in the table (say n1) may differ from the configured name (n2). If 'cluster.members' no longer lists n1,
-     * the operator has renamed the node, which is allowed in a cluster of one. In all other cases, n2 was started on
-     * the data directory of n1, and check_name refuses that. */
+    /* Suppose that the table calls this node n1, but its configured name is n2. If the node is the only member, and
+     * 'cluster.members' does not list n1, the operator has renamed the node, and the table takes the new name.
+     * Otherwise n2 was started on the data directory of n1 by mistake, and check_name returns an error. */
     const struct members_row *self = members_find(table, node->options.id);
     if (self != NULL && !options_have_name(node, self->name))
         rename_self_if_alone(node, table);

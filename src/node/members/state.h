@@ -182,7 +182,8 @@ void table_adopt(struct node *node, struct members *table);
 void table_set(struct node *node, struct members *table);
 /* Adds this node's own copy of the table to the batch. */
 void table_put(struct store_batch *batch, const struct members *table);
-/* Rebuilds node->peers from the member table, keeping the state of known peers, and publishes the result. */
+/* Rebuilds node->peers from the member table, keeping the state of known peers. Also updates the copies of the table's
+ * values that other threads read. */
 void table_update_peers(struct node *node);
 /* Whether a member has or had this name. */
 bool table_knows_name(const struct members *table, const char *name);

@@ -170,8 +170,8 @@ static bool update_subscriptions(struct node *node)
         have_targets_changed |= source != subscription->source;
         subscription->source = source;
 
-        /* An inactive or new subscription has not waited for an answer yet. If any other has waited too long,
-         * choose the next replica as the fallback, and wait again. */
+        /* Measure how long an active subscription goes without an answer. Each time that the silence reaches the limit,
+         * choose the next replica as the fallback. */
         if (!subscription->is_active || !was_active) {
             subscription->fallback = 0;
             subscription->silent_since_ms = node->now_ms;
@@ -181,9 +181,11 @@ static bool update_subscriptions(struct node *node)
             have_targets_changed = true;
         }
 
-        /* The subscription will ask for the changes after heard_index. A readable replica here, which has only lost its
-         * leader, has already woken the readers for all entries up to group->applied. So ask only for later ones. The
-         * ring will lack the changes that are skipped in this way, so complete_after must move too. */
+        /* The subscription asks for the changes after heard_index. If this node has a readable replica, the entries up
+         * to group->applied have already woken the readers, so skip those entries.
+         *
+         * The ring must hold every change after the log index complete_after. The skipped changes will never reach the
+         * ring, so raise complete_after too. */
         if (subscription->is_active && replica_may(group, REPLICA_READ) && subscription->heard_index < group->applied) {
             mutex_lock(&node->subscriptions->lock);
             subscription->complete_after = subscription->heard_index = group->applied;
@@ -414,7 +416,8 @@ void subscriptions_turn(struct node *node, bool has_ticked)
     struct subscriptions *all = node->subscriptions;
 
     /* Send the subscriptions at regular intervals, and at once if a renewal was requested for a new reader or after a
-     * lost frame. In between, check at each tick of the node's timer whether they must go to other nodes now. */
+     * lost frame. Also send them if a timer tick finds that the recipient of a subscription has changed, for example
+     * because the slot has a new leader. */
     bool was_requested = atomic_exchange(&all->is_renewal_requested, false);
     bool is_due = was_requested || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
     if (is_due || has_ticked) {

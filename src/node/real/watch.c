@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A watchdog thread that ends the process if the node's event loop makes no progress for NODE_DISK_STUCK_MS.
  *
- * The loop detects a disk job that hangs (disk_watch), but it also makes some disk reads itself. Only another thread
- * can notice that such a read hangs, and the disk thread may hang too. The loop increments a counter (`steps`) at
- * least once a second, even when it is idle, so the watchdog notices a hang anywhere in the loop. */
+ * The loop does some disk reads itself. If such a read hangs, only another thread can notice. So the loop increments a
+ * counter (`steps`) at least once a second, even when it is idle, and the watchdog checks that the counter keeps
+ * changing. */
 #include "node/real/real.h"
 
 /* The watchdog's main function: compares the counter with its previous value every REAL_WATCH_MS. It counts these
