@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* lethed restore: the command line of src/restore. It shows up to which time the sources reach, asks for
- * confirmation before it writes, and then says that the result is complete or lists what is lost.
+/* The command `lethed restore`, which builds a new data directory from backups; src/restore does the work. The
+ * command shows how recent the backups are, asks for confirmation before it writes, and then says that the result is
+ * complete or lists what is lost.
  *
  * Terms: A source is a backup file, a folder of them, or the data directory of a stopped node. A slot is a shard of
  * the data. An undo is a restore that takes back the deletes that the operator names. A legal hold protects channels
@@ -237,8 +238,9 @@ static void print_losses(const struct restore_report *report)
         printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
                lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
 
-    /* Besides messages, a slot stores the history of its deletes and jobs, and the users who may not send. The older
-     * ones of these records may be lost too. print_slots ends the sentence with, for example, "slots 4-6." */
+    /* Besides messages, a slot stores the history of its deletes and jobs, and the users who may not send. A
+     * differential backup leaves out the older records, so they are lost if the earlier backup is unusable.
+     * print_slots ends the sentence with, for example, "slots 4-6." */
     if (report->without_old_records.count > 0)
         print_slots("Lost: the blocked users, jobs and delete records that only a missing or damaged backup has for",
                     &report->without_old_records);

@@ -52,8 +52,9 @@ struct msg_catalog;
 struct msg_catalog *msg_catalog_new(struct backup_scope scope);
 void msg_catalog_free(struct msg_catalog *catalog); /* NULL is allowed */
 MUST_USE enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows, struct why *why);
-/* Call it after the last row of a source, to check that no row is missing. `counts` has the totals that the node
- * reported when it sent the rows. In a full source, each channel must also have all its messages. */
+/* Call it after the last row of a source, to check that no row is missing. `counts` has the expected totals, as
+ * reported by the node from which the rows were copied. Unless the source is a differential backup, each channel
+ * must also have all its messages. */
 MUST_USE enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts counts, struct why *why);
 
 /* ---- building a slot (merge.c, channels.c, undo*.c) ------------------------------------------------- */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The code that the disk thread runs for each part of a disk job. disk/disk.c builds the jobs and describes their
- * parts (INSTALL, APPLY, WRITE, UPKEEP); delivered.c processes the results on the node's event loop. Thread: disk.
+/* The disk thread writes the Raft logs and applies committed entries to the store, so that the node's event loop
+ * need not wait for the disk. The thread gets its work in *jobs*, and this file runs them. disk/disk.c builds the
+ * jobs and describes their parts (INSTALL, APPLY, WRITE, UPKEEP); delivered.c processes the results on the node's
+ * event loop. Thread: disk.
  *
  * Terms: a *slot* is a shard with its own Raft log, and a *run* is a sequence of committed entries of one slot. An
  * entry that needs a disk read is *parked*: it is left unapplied until other threads have read (*prefetched*) its
@@ -153,11 +155,13 @@ static enum err stop_run_for_parking(struct node *node, struct disk_entry *entri
     return err;
 }
 
-/* Applies the entries of a run in order. It may stop early, which is no error: run->count is then reduced to the number
- * of applied entries.
+/* Applies the entries of a run in order. In two cases it stops early, reduces run->count to the number of applied
+ * entries, and still returns OK:
  *
- * If an entry needs a damaged row, run->damage gets the error text. If it needs a row that is not in memory, or the job
- * has no time left to load the entry itself, run->unapplied_count gets the number of entries left for later. */
+ * 1. An entry needs a damaged row. run->damage gets the error text.
+ *
+ * 2. An entry needs a row that is not in memory, or the job has used up its time for reading the Raft log. The
+ * remaining entries are left for a later job, and run->unapplied_count gets their number. */
 static enum err apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run, struct log_reads *reads,
                           struct why *why)
 {
@@ -368,9 +372,12 @@ static enum err write_batch(struct node *node, struct disk_write *write, bool ha
     return err;
 }
 
-/* Runs the part WRITE: writes and syncs the batch of all slots, and then updates the promise file. The file must never
- * promise more than the log has. So if the batch makes a log end in an older term, lower_promises changes the file
- * before the batch is written. */
+/* Runs the part WRITE: makes the new Raft log entries and votes of all slots durable, in one batch. Then records in
+ * the promise file where each log now ends.
+ *
+ * If a log ends before its recorded position at the next start, the node concludes that the disk has lost writes. A
+ * crash between the two writes must not look like that, so the log is written first. lower_promises handles the
+ * opposite case, in which a recorded position must move back. */
 static enum err run_write_part(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;

@@ -211,8 +211,9 @@ static enum err find_newest_file(struct rocks *rocks, const char *prefix, const 
  * tombstone for "m", and a table in the last level has only "a" and "z". The compaction stops above that table, and
  * keeps the tombstone, because the table might have "m". Adding "a" to the span solves that.
  *
- * So this adds the first key of a table in the last level: of the last table that begins before the span ends, or
- * else of the first table. If the last level has no tables, the span stays as it is. */
+ * So this function looks at the first key of each table in the last level. It adds the greatest such key that is not
+ * after the span's end. If all are after the end, it adds the smallest. If the last level has no tables, the span
+ * stays as it is. */
 static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf, struct rocks_span *span)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
@@ -443,8 +444,8 @@ static bool is_old_wal(const char *name, uint64_t newest)
     return end != name && strncmp(end, ".log", strlen(".log")) == 0 && number <= newest;
 }
 
-/* Does the check of stage 5 on the `names` of the database's files. Returns the reason why files with purged rows
- * still exist (see store_purge), or NULL if there are none. */
+/* Checks whether a file that may contain purged rows is still on disk (stage 5). `names` lists the database's
+ * directory. Returns a string that says why such a file remains (see store_purge), or NULL if none does. */
 static const char *find_reason_for_old_files(const struct rocks *rocks, const struct store_purge *purge,
                                              const struct file_names *names)
 {
@@ -452,11 +453,12 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
     struct map *live = index_tables(files);
     const char *reason = NULL;
 
-    /* A table that a compaction has replaced is no longer live, but its file stays while an iterator uses it. It may
-     * have purged rows if it was created before the end of stage 3. Tables and MANIFESTs take their numbers from one
-     * counter, and purge->last_old_manifest was the newest MANIFEST at that moment. So it is the limit for tables too.
+    /* After a compaction has replaced a table, RocksDB no longer lists the table as live, but keeps its file while
+     * an iterator uses it. Only tables from before the end of the purge's compactions matter here. RocksDB numbers
+     * all its files from one counter, so these tables have lower numbers than last_old_manifest, the newest MANIFEST
+     * at that time.
      *
-     * A purge without ranges only replaces the write-ahead log. Its limit is 0, which matches no table. */
+     * A purge without ranges of keys concerns only the write-ahead log, so no table counts as old. */
     uint64_t last_old_table = purge->ranges_count > 0 ? purge->last_old_manifest : 0;
 
     for (size_t i = 0; i < names->count && reason == NULL; i++) {

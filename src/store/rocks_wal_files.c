@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The files of RocksDB's write-ahead log, db/NUMBER.log, while the database is closed. Only rocks_wal_bytes may also be
- * called while it is open.
+/* Lists, measures and truncates the files of RocksDB's write-ahead log, db/NUMBER.log. The database must be closed,
+ * except for rocks_wal_bytes.
  *
  * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is
  * one record, which is divided into fragments so that none crosses the end of a block. This file reads them only to
@@ -263,11 +263,11 @@ enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why)
 
 /* ---- trying a cut ------------------------------------------------------------------------------- */
 
-/* Copies the first `bytes` of the file *fd to a file in memory. Then closes *fd, and replaces it with the descriptor of
- * the copy. The caller closes *fd, also after an error.
+/* Lets a preview show a log file as truncated, without changing the real file. Copies the first `bytes` of the file
+ * *fd, closes *fd, and sets *fd to the copy. The caller closes *fd, also after an error.
  *
- * The log contains messages, so a copy that survived a crash would keep them after they are deleted. A file from
- * memfd_create disappears with the process. */
+ * The copy is only in memory (memfd_create). A copy on disk could be left behind by a crash, and would then keep the
+ * log's messages even after users have deleted them. */
 static enum err replace_with_shortened_copy(int *fd, uint64_t bytes, struct why *why)
 {
     int copy = memfd_create("lethe-wal", MFD_CLOEXEC);

@@ -281,8 +281,9 @@ static int check_data_dirs(struct drill *drill, bool is_after_deletes)
 /* The API has several forms of delete request, and the drill tests each on 10 of its 80 messages. This function sends
  * the request forms[form], checks that it has deleted 10 messages, and saves its id in drill->last_delete_id.
  *
- * The caller must use the forms in order, because the last three delete from what is left: "before" deletes the rest of
- * the first batch (seqs 51 to 60), "keep" 61 to 70, and the DELETE of the channel 71 to 80. */
+ * The caller must use the forms in order, because the last three name no seqs and delete from what is left. "before"
+ * deletes the messages older than seq 61 (51 to 60), "keep" all but the newest 10 (61 to 70), and the DELETE of the
+ * channel the rest (71 to 80). */
 static int delete_with_form(struct drill *drill, unsigned form)
 {
     static const struct {
@@ -303,8 +304,8 @@ static int delete_with_form(struct drill *drill, unsigned form)
     json_t *reply = NULL;
     bool has_body = forms[form].body != NULL;
 
-    /* The body is a format for snprintf. Only the form with `before` uses the argument: the time of the second
-     * batch. */
+    /* The body is a format for snprintf. Only the form with `before` uses the argument: the time at which the drill
+     * sent its second batch of messages, seqs 61 to 80. */
     if (has_body)
         snprintf(body, sizeof(body), forms[form].body, drill->second_batch_ms);
 

@@ -105,8 +105,8 @@ static void append_users(const struct certificate_job *job, const struct selecti
  * with room-". `selection` is the job's selection as the certificate shows it. */
 static void append_channels(const struct selection *selection, const struct selection *verified_names, struct buf *out)
 {
-    /* A job can select channels by id or by a prefix of the id. In place of an id, the certificate has only a bit in
-     * `withheld`. For a prefix, it has either such a bit or the prefix itself. */
+    /* A job can select channels by id or by a prefix of the id. The certificate always hides the id, and may hide
+     * the prefix. A flag in `withheld` then shows that the job had such a condition. */
     bool selects_by_id = selection->withheld & SELECTION_CHANNEL_ID;
     bool selects_by_prefix = selection->channel_prefix.len > 0 || (selection->withheld & SELECTION_CHANNEL_PREFIX);
 

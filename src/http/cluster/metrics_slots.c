@@ -86,14 +86,15 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
     if (backlog == NULL || replica->applied_index >= slot->applied_index)
         return;
 
-    /* If the slot's counts could not be read from the store, the node's backlog is unknown. delete_log_count is then 0,
-     * so the return below covers both this case and an empty delete log. */
+    /* Without has_counts, a delete_log_count of 0 means that the number could not be read, not that the delete log
+     * is empty. The backlog is then unknown. */
     backlog->is_unknown |= !slot->has_counts;
     if (slot->delete_log_count == 0)
         return;
 
     /* To keep GET /metrics cheap, at most HTTP_SCRAPE_MAX_DELETES records are counted for a node. But the age of the
-     * oldest pending delete must cover all slots. So one record is read even if there is no room to count it. */
+     * oldest pending delete must cover all slots. So after that limit is reached, still read one record of each
+     * slot, only for its time. */
     uint64_t countable_max = HTTP_SCRAPE_MAX_DELETES - backlog->count;
     uint64_t read_max = MAX(countable_max, 1);
     uint64_t count = 0, oldest_ms = 0;

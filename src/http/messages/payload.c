@@ -30,9 +30,8 @@ enum { FIXED_MAX_BYTES = 192 }; /* maximum size of names and numbers between two
 
 void payload_write_message(struct buf *buf, const struct msg_message *message)
 {
-    /* The keys and numbers come in three runs: before client_msg_no, before the payload, and after it. Each has at most
-     * FIXED_MAX_BYTES. Only the first run needs its room now, but reserving the likely size of the whole message saves
-     * growing the buffer several times. */
+    /* LITERAL_PUT and digits_put do not grow the buffer, so each group of them needs FIXED_MAX_BYTES reserved. This
+     * first reservation is larger: it estimates the whole message, so that the buffer usually grows only once. */
     buf_reserve(buf, 3 * FIXED_MAX_BYTES + message->body.from_uid.len + message->body.client_msg_no.len +
                          base64_encoded_len(message->body.payload.len));
     uint8_t *at = buf->data + buf->len;

@@ -250,7 +250,8 @@ static void reply_job_begun(struct request *req, bool is_repeated)
     jwrite_member_text(&req->out, "id", req->job);
     jwrite_member_text(&req->out, "salt", deletion->salt);
     jwrite_member_bool(&req->out, "repeated", is_repeated);
-    /* "purged_everywhere" says whether the messages have left all files: false for a new job, or else null. */
+    /* "purged_everywhere" says whether the messages' bytes are gone from the files of all nodes. For a new job it is
+     * false. For a repeated request it is null (unknown), because the job may have finished meanwhile. */
     delete_reply_write_purged(&req->out, /* is_new */ !is_repeated);
 
     /* Only the reply to an erasure has the count. It is null if counting took too long or a slot failed. */

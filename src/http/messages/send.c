@@ -76,7 +76,8 @@ static void reply_after_append(struct request *req)
     msg_result_free(result);
 }
 
-/* Parses the message from a raw or a JSON body. */
+/* Parses the message of the request. A JSON body has all fields of the message. A raw body
+ * (application/octet-stream) is only the payload, and the other fields are query parameters. */
 static enum err read_item(struct request *req, struct message_input *item, struct why *why)
 {
     if (req->body_form == BODY_IS_RAW) {

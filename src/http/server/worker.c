@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A thread pool for handlers that must not run on an event loop (worker.h). Its queue is sorted by body size.
+/* A thread pool for slow HTTP handlers, which would delay other connections if they ran on an event loop. Requests
+ * with small bodies run first (see worker.h).
  *
  * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
  * sets the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is
@@ -94,9 +95,9 @@ static struct exchange *take_next_request(struct worker_pool *pool, uint32_t thr
             (struct worker_turn){.thread_id = kernel_thread_id, .ends_ms = clock_mono_ms() + WORKER_TURN_MS};
     }
 
-    /* This thread no longer watches the queue. If requests remain, wake another thread to take over, unless one already
-     * checks the queue periodically. If the pool stops and the queue is empty, wake another thread so that it ends
-     * too. */
+    /* This thread is about to be busy, so an idle thread must take the remaining requests. Wake one, unless a thread
+     * is polling in wait_for_first and so wakes by itself. If the pool is stopping and the queue is empty, wake a
+     * thread so that it can exit. */
     bool has_requests = !list_is_empty(&pool->requests);
     bool needs_thread = has_requests && !pool->has_polling_thread;
     bool is_finished = !has_requests && pool->must_end;

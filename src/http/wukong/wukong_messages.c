@@ -123,8 +123,9 @@ static enum err read_message(struct request *req, struct message_body *message, 
     return err;
 }
 
-/* The second step of POST /message/send: replies with the id and seq of the new message, or with the error. Even if the
- * call has succeeded, the message may have been refused, for example because its sender is blocked. */
+/* The second step of POST /message/send: replies with the id and seq of the new message, or with the error. There
+ * are two kinds of error: the write through Raft (req->call) has failed, or the write was applied but has refused
+ * the message (append->err), for example because the sender is blocked. */
 static void reply_after_send(struct request *req)
 {
     const struct message_body *message = req->state;

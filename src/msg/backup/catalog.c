@@ -165,12 +165,14 @@ static bool record_message(struct msg_catalog *catalog, struct backup_row *row)
     const struct store_row *decoded = &row->decoded;
     row->listed = catalog_find(catalog, decoded->channel);
 
-    /* The message must exist (decoded->number is its seq), be in its latest version, and not be newer than the
-     * source. */
+    /* The catalog must list the message's seq (decoded->number) as existing, and must name the same last edit as the
+     * message does. */
     if (row->listed == NULL || !listed_has_message(row->listed, decoded->number))
         return false;
     if (listed_last_edit_index(row->listed, decoded->number) != decoded->message.edit.log_index)
         return false;
+
+    /* A message id contains the log index at which the message was sent. The source ends at scope.index. */
     if (message_id_log_index(decoded->message.message_id) > catalog->scope.index)
         return false;
 

@@ -440,9 +440,10 @@ static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
     return err == OK ? OK : sink_fault(sink, err, "deleted ranges", why);
 }
 
-/* Prepares for merging the messages of a channel, from `seq` on. Fills sink->cached_channel with the seq of the
- * receiver's last message, and an iterator over its deleted ranges. Does nothing if this channel is cached already. May
- * write the open batch. */
+/* For each received message, the caller must know whether the receiver has deleted it, or may have it already. To
+ * save reads, this function caches two things in sink->cached_channel: an iterator over the channel's deleted ranges
+ * from `seq` on, and the seq of the channel's last stored message. Does nothing if the channel is cached already.
+ * May write the open batch. */
 static enum err load_channel(struct msg_sink *sink, struct channel channel, uint64_t seq, struct why *why)
 {
     struct sink_channel *loaded_channel = &sink->cached_channel;

@@ -5,8 +5,8 @@
  *   2. When a replica has applied the command, it takes a snapshot. So all snapshots are of the same state.
  *   3. A background thread reads all rows of the snapshot, without the cache and at rate_of_checks, and
  *      computes their digest. If it differs from the stored digest, which is updated with each entry, the rows
- *      of this replica are damaged. The replica then reports the stored digest, because the stored digest is still
- *      right.
+ *      of this replica are damaged. The replica then reports the damage and the stored digest, which says what the
+ *      rows should be.
  *   4. The leader compares. A digest is right if a majority of the voters report it and the rows of at least
  *      one of them match it. Every other replica is quarantined and gets a full install (digest.c). Learners do
  *      not count: they could not serve in place of the voters that would be quarantined.
@@ -432,10 +432,12 @@ static void set_result(struct node_admin_item *item, enum node_checked checked, 
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason);
 }
 
-/* Compares the members' answers, and sets *ret_right to the right digest. Returns false if there is none.
+/* Decides on the leader which replicas have the right rows. The right digest is the one that a majority of the
+ * voters report, if the rows of at least one of them match it. Stores it in *ret_right, or returns false if there is
+ * none.
  *
- * A member that answers NODE_CHECKED_OK has only compared its rows with its own digest. It stays ok in `answers` only
- * if that is the right digest. */
+ * The answer NODE_CHECKED_OK only means that a member's rows match that member's own stored digest. Unless this is
+ * also the right digest, the answer is changed to NODE_DIVERGED or NODE_UNCHECKED. */
 static bool judge_answers(const struct group *group, struct node_admin *answers, struct hash128 *ret_right)
 {
     bool has_right_digest = find_right_digest(group, answers, ret_right);

@@ -389,7 +389,8 @@ static bool is_leaving(const struct members *table, node_id id)
     return members_find(table, id)->state == MEMBERS_LEAVING;
 }
 
-/* Refuses a cancel that would give slots back to a member that cannot take them. `next` is the table after the cancel.
+/* An operator may cancel the replacement of a node, which gives the slots back to the old member. Returns
+ * ERR_CONFLICT if the old member cannot take them. `next` is the table after the cancel.
  *
  * For example, node "a" was member 1, has lost its disk, and is being replaced by its successor, member 4. The cancel
  * makes member 1 stay, with its old slots. So member 1 must be up, which shows that its disk is back. And member 4 must

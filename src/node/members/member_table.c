@@ -124,8 +124,8 @@ static void table_of_one(const struct node *node, struct members *ret)
     table_from_options(node, &configured);
     *ret = (struct members){.replica_count = configured.replica_count};
 
-    /* Take this node's row from `configured`, but not its id. The ids in `configured` are only derived from the names
-     * in 'cluster.members'. node->options.id is the real one, which was read from the data directory. */
+    /* Copy this node's row from the table that the option 'cluster.members' describes. The id in that row is only
+     * derived from the option, so replace it with the real id, which was read from the data directory. */
     struct members_row *row = members_insert(ret, node->options.id);
     *row = *members_find_named(&configured, node->options.name, /* incarnation: any */ 0);
     row->id = node->options.id;

@@ -116,7 +116,8 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
     if (ret_leader_commit->index < config_index)
         return false;
 
-    /* If this replica knows more than the leader did, it may have been added back meanwhile. */
+    /* If this replica has committed entries beyond the leader's answer, the answer is outdated: one of these entries
+     * may have added this node to the slot again. */
     struct raft_status status;
     raft_status(group->raft, &status);
     if (ret_leader_commit->index < status.commit)
@@ -175,9 +176,9 @@ static void on_question_done(struct node_call *call, void *arg)
     free(question);
 }
 
-/* Asks the slot's leader whether this replica may be removed (NODE_CALL_GONE). replica_answer_has_left answers there.
- * on_question_done gets the result and frees the question, also if it cannot be sent. If no node is known to ask, does
- * nothing; the caller tries again in a second. */
+/* Asks the slot's leader whether this replica may be removed. The leader handles the request in
+ * replica_answer_has_left. On this node, on_question_done then gets the answer or the error, and frees `question`.
+ * If no node is known to ask, does nothing; the caller tries again in a second. */
 static void ask_leader(struct group *group)
 {
     assert(!membership_of(group)->is_asking);
@@ -343,9 +344,9 @@ static void remove_replica(struct group *group)
              "slot=%u applied=%" PRIu64 " last=%" PRIu64, group->slot, group->applied, group->last.index);
     FAILPOINT("leave.begin");
 
-    set_removal(group, REMOVAL_NONE); /* the confirmations are used up; group->state tracks the rest */
+    set_removal(group, REMOVAL_NONE); /* the removal begins now, so it is no longer due */
 
-    /* Remove the applied entries, with the stored Raft configurations that only they need. Then empty the log. */
+    /* Empty the Raft log. The first call also deletes the outdated Raft configurations, which are stored separately. */
     struct store_batch *batch = disk_batch(node);
     group_log_remove_applied(group, batch);
     reset_log(group, &status, batch);
