@@ -30,7 +30,7 @@ struct node_boot {
  * Errors: ERR_BAD_CONFIG, ERR_CORRUPT, ERR_DISK_FAILED, ERR_LOG_TOO_SHORT, ERR_WRONG_FORMAT */
 MUST_USE enum err node_new(const struct node_options *options, const struct node_world *world, struct store *store,
                            struct msg *msg, const struct node_boot *boot, struct node **ret_node, struct why *why);
-/* Restores the alarms that world.save_alarms saved. Call it before the event loop starts.
+/* Restores the alarms from the text that was saved before the restart. Call it before the event loop starts.
  * Errors: ERR_BAD_FORMAT   the alarms before the malformed line are restored */
 MUST_USE enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why);
 /* Ends open calls with an error, and frees the node. No disk job or background job may be running. */

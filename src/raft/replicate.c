@@ -285,12 +285,14 @@ void replicate_heartbeats(struct raft *raft)
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
 
-        /* The peer copies `number` and `tick` into its reply, to show which heartbeat it answers. A waiting read may
-         * proceed once a majority has returned its number (read.c). The tick shows when the peer still followed this
-         * leader.
-         *
-         * In the other direction, `echo` returns the tick from the peer's last reply, so that the peer knows how old
-         * this heartbeat is at most. to_boot, the peer's start counter, lets it ignore a tick from before a restart. */
+        /* The leader and the peer each send values that the other side returns:
+         * - The peer returns `number`. Client reads wait until a majority has returned it, which proves that this node
+         *   still leads (read.c).
+         * - The peer returns `tick`, the leader's clock. The leader then knows that the peer still followed it at that
+         *   time.
+         * - In `echo`, the leader returns the peer's clock from the peer's last reply. The peer then knows that this
+         *   heartbeat was sent after that time. A clock value from before a restart is useless, so to_boot says from
+         *   which run of the peer's process the value comes. */
         packet->number = raft->reads.round_number;
         packet->to_boot = p->boot;
         packet->tick = raft->tick;

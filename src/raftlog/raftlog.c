@@ -154,8 +154,8 @@ static void set_last_index(struct raftlog *log, struct slot_log *slot, uint64_t 
         append_place(log, slot, 0);
 }
 
-/* Removes the entries up to `index` from the slot's log in memory. That entry, which has this term, becomes the base.
- * Does nothing if the base is higher already. */
+/* Removes the entries up to and including `index` from the slot's log in memory, so that `index` becomes the base.
+ * `term` is the Raft term of the entry at `index`. Does nothing if the base is higher already. */
 static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t term)
 {
     if (index < slot->base)
@@ -945,13 +945,11 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
 }
 
 /* Does one step of a renewal: moves the entries out of the oldest segments, and deletes their files. The renewal is
- * complete when all segments up to the generation log->renew_through are gone.
- *
- * A step blocks all writes, so it handles at most RENEWED_FILES_MAX files. If more remain, it sets
- * log->is_renewal_paused, which asks for a call of raftlog_continue_renewal.
- *
- * The renewal ends early if the disk is full, or if all its steps together have copied as many bytes as
- * RENEWED_FILES_MAX full files hold. The remaining old segments are then left for the next call of raftlog_renew. */
+ * complete when all segments up to the generation log->renew_through are gone. There are two limits:
+ * - One step handles at most RENEWED_FILES_MAX files, because it blocks all writes. It then sets
+ *   log->is_renewal_paused, and raftlog_continue_renewal does the next step.
+ * - The whole renewal gives up once its steps have copied max_bytes in total, or if the disk is full. The remaining old
+ *   segments are left for the next renewal. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.written_bytes = log->renewed_bytes}; /* continue the count of the earlier steps */
@@ -965,7 +963,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
         if (oldest_generation > log->renew_through)
             break; /* all old segments are gone */
         if (oldest_generation == emptied_generation)
-            break; /* the last pass could not delete it yet (it may have readers); a later synced write will */
+            break; /* just emptied, but not deleted yet (it may have readers); a later synced write deletes it */
         if (files_count == RENEWED_FILES_MAX) {
             log->is_renewal_paused = true;
             break;

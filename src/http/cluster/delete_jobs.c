@@ -426,9 +426,11 @@ static void read_again(struct request *req)
     job_parts_read(req, on_job_read);
 }
 
-/* Returns whether the replicas of every open part have caught up since the job was read. If so, what was read is
- * outdated, and the caller reads the job again. req->calls[i] has the current progress of the replicas of
- * job->open_parts[i]. */
+/* When the job was read, some of its parts were still open. Since then, req->calls[i] has fetched the progress of the
+ * replicas of job->open_parts[i].
+ *
+ * Returns true if each of these parts was only waiting for its replicas, and all replicas have now done their work. The
+ * caller then reads the job again, to reply with the newer state. */
 static bool have_replicas_caught_up(const struct request *req, const struct job_request *job)
 {
     for (uint32_t i = 0; i < job->open_parts_count; i++) {
@@ -439,7 +441,9 @@ static bool have_replicas_caught_up(const struct request *req, const struct job_
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
 
-            /* Replicas first apply the end of a part, and then purge. Check the step that the part was waiting for. */
+            /* awaited_index is the log entry that ended the part. Replicas first apply the log up to this entry, and
+             * then purge up to it. Check the step that the part was waiting for. `scope` selects the kind of purge that
+             * the job needs. */
             raft_index reached_index =
                 job->open_parts[i].is_applied_everywhere ? replica->purged[job->open_parts[i].scope] : replica->applied;
             if (reached_index < job->open_parts[i].awaited_index)

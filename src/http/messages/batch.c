@@ -143,8 +143,8 @@ static bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_
     return false;
 }
 
-/* Parses a body with one JSON message on each line. An invalid message is not an error here: its item records the
- * error. */
+/* Parses a body with one JSON message on each line. A line that is not JSON fails the whole request. If a line is JSON
+ * but not a valid message, the error is only recorded in that message's item. */
 static enum err read_ndjson_batch(struct request *req, bool messages_name_channel, struct batch_request **ret_batch,
                                   struct why *why)
 {

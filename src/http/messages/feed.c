@@ -229,8 +229,9 @@ static void add_read(struct request *req, struct feed *feed, uint32_t slot, uint
     call->read.queries = query;
     call->read.queries_count = 1;
 
-    /* A READ gets a short timeout, so that one unavailable slot does not hold up the others. It keeps the request's
-     * full timeout only if check_slots tries again because no slot at all has answered. */
+    /* Shorten the timeout, so that one unavailable slot does not hold up the others. There is one exception. If no slot
+     * at all answers in time while the cursor is validated, the validation is repeated with the request's full
+     * timeout. */
     bool keeps_full_timeout = max_items == VALIDATE_ONLY && feed->is_second_check_pass;
     if (!keeps_full_timeout)
         call->deadline_ms = clock_mono_ms() + read_timeout_ms(req, &feed->lanes[slot]);
@@ -482,13 +483,16 @@ static void wait_for_changes(struct request *req, struct feed *feed, uint64_t no
         const struct lane *lane = &feed->lanes[slot];
         if (!feed->cursor.slots[slot].is_included)
             continue;
+
+        /* A slot is paused after a failure, and briefly after catching up, so that new changes can gather. */
         if (now_ms < lane->paused_until_ms) {
             wake_ms = MIN(wake_ms, lane->paused_until_ms);
             continue;
         }
 
-        /* The periodic read notices if an idle slot has lost its leader. Its time can be in the past, because a slot
-         * that needs a scan is not read while another slot scans. The minimum sleep prevents a busy loop then. */
+        /* Even a slot without changes is read periodically, to notice if it has lost its leader. That read can be
+         * overdue here: only one slot can scan at a time, and a slot that waits to scan is not read. Sleep for at least
+         * GATHER_MS, so that an overdue read causes no busy loop. */
         uint64_t next_read_ms = MAX(lane->periodic_read_ms, now_ms + GATHER_MS);
         wake_ms = MIN(wake_ms, next_read_ms);
 
@@ -743,12 +747,13 @@ static enum err read_query(struct request *req, struct feed *feed, struct why *w
     if (err != OK)
         return err;
 
-    /* Begin with a blank cursor. It carries the id of the cluster, which is 0 until the node is in a
-     * cluster. */
+    /* Begin with a blank cursor. cursor.cluster is set to node_history: an id of the cluster, or 0 if this node has not
+     * joined one yet. */
     feed->cursor = feed_cursor_new(node_history(node), feed->filter, node_slot_count(node), &req->arena);
     if (feed->cursor.cluster == 0)
         return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
 
+    /* Fill the cursor from the request: where the client wants to begin, and which slots it wants. */
     err = read_start(req, feed, why);
     return err == OK ? choose_slots(req, &feed->cursor, why) : err;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the queries for the next part of a stream, on this node's store or through another node (stream_query.h).
+/* Fetches the data for the next part of a streamed HTTP reply. Normally the queries run directly on this node's store.
+ * If the data there is missing or may be out of date, they go through a READ call.
  *
  * Terms: A stream is a reply of unknown length; its function `more` writes one part at a time. A READ call waits
  * until this node's store is up to date, or lets another node answer the request's queries. A replica is this node's
@@ -98,7 +99,8 @@ static enum err read_without_call(struct request *req, struct stream_query *read
 {
     struct node *node = http_node(req->http);
 
-    /* A read can take long, so the replica must be current both before and after it. */
+    /* The replica must be current before the read, or the read may see old data. Check again afterwards, because the
+     * replica can fall behind during a slow read. */
     bool was_current = node_is_current(node, req->slot);
     enum err err = read_local_store(req, reader, why);
     bool is_current = was_current && node_is_current(node, req->slot);

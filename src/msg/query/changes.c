@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * msg_get_changes: finds the changes of a channel since a position (msg/changes.h). Two phases move the position
- * forward.
+/* Tells a client that keeps a copy of a channel what has changed since it last asked (msg_get_changes, msg/changes.h).
+ * The answer is built in two phases:
  *
- * 1. Deletes and edits. They normally come from the delete log. If records after the position were already removed,
- * they come from a scan of the deleted ranges, which are permanent, and of the index of edited messages. The records
- * of a forgotten channel cannot be found by name, so its reader is told to drop all its seqs. A message that was edited
- * several times is sent once, in its current version.
+ * 1. Deletes and edits. They normally come from the delete log. If the records that the client needs have expired, it
+ * gets all deleted ranges and all edited messages of the channel instead. If the channel has been forgotten, the client
+ * is told to drop its whole copy. A message that was edited several times is sent once, in its current version.
  *
  * 2. New messages. They are read as a page (page.c).
  *

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Finds the lag of consumers in one slot: the time of the oldest delete that each consumer has not confirmed.
+/* Finds out how far consumers lag behind in processing the deletes of one slot. The lag of a consumer begins at the
+ * time of the oldest delete that it has not confirmed.
  *
  * Terms:
  * - A consumer is a named reader of the change feed, with a filter on channels. It confirms a log index of a slot (a
@@ -36,9 +36,9 @@ static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snap
 
         records_read++;
 
-        /* A delete counts only if the consumer may have read its channel. possible_channels is normally just that
-         * channel. If the channel's name has been erased from the record, it is all channels that fit record->trace,
-         * the little that is still known. */
+        /* A delete counts only if the consumer may have read its channel. Normally the record names that channel. If
+         * the name has been erased, record->trace has only hints, such as a prefix of the name. possible_channels is
+         * then every channel that fits the hints. */
         const struct selection possible_channels = selection_of_record(record->channel, record->trace);
 
         /* To bound the work, give up after RECORDS_MAX records and report the time of the last one. That may overstate

@@ -174,6 +174,7 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     walk->ranges = NULL;
     walk->messages_capacity = walk->ranges_capacity = 0;
 
+    /* The deleted ranges only save time: they let the iterator jump over seqs that have no messages. */
     struct deleted_ranges deleted_ranges;
     enum err err = open_deleted_ranges(walk, name, seq, &deleted_ranges);
     if (err != OK)
@@ -205,8 +206,7 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     if (channel.count > 0)
         add_channel(walk, channel);
 
-    /* An error in reading the messages comes first. The deleted ranges have only made the search faster, so their error
-     * is ignored if it is ERR_CORRUPT. */
+    /* Ignore damage (ERR_CORRUPT) in the deleted ranges, because the answer is correct without them. */
     err = close_iter_allowing_damage(walk, iter);
     enum err ranges_err = deleted_ranges_close(&deleted_ranges);
     return err == OK && ranges_err != ERR_CORRUPT ? ranges_err : err;

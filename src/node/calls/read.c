@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries out READ calls. Such a call reads nothing itself: it ends when this node's store satisfies the requested
- * consistency, and the caller then reads the store on its own thread.
+/* Makes a read wait until this node's copy of the data (its replica) is as up to date as the client demands. This wait
+ * is a READ call. The call reads nothing itself: after it ends, the caller reads the store on its own thread.
  *
  * A linearizable read asks the Raft core for a read index: a commit index that includes every write acknowledged
  * before the read (rule R16 in src/raft/README.md). All reads of a group in one turn share that index, and one round
@@ -166,6 +166,7 @@ void read_start(struct group *group, struct node_call *call)
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
     } else if (!replica_may(group, REPLICA_READ) || should_avoid_damaged_file(group, call)) {
+        /* This node has a replica, but it cannot be read now, or the read might hit a damaged file. */
         query_forward_or_refuse(group, call);
     } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
         /* The client accepts what a recently confirmed leader has applied, so no read index is needed. */

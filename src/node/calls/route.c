@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts calls, and carries out commands and leadership transfers. The slot's leader passes them to its Raft core;
- * other nodes forward them to the leader.
+/* Routes writes and leadership transfers to the leader of their slot. If this node is the leader, it passes them to the
+ * Raft algorithm. Otherwise it forwards them. This file is also where calls are started.
  *
  * A command that is refused here was certainly not applied. Once a command is proposed or forwarded, only the log
  * shows whether it is applied.
@@ -27,9 +27,9 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
-        /* These two commands erase names of users or channels, which must not enter the log again afterwards. A
-         * background task (upkeep/sender_sweep.c) reads names from the store, and later proposes commands that contain
-         * them. From this index, the task can tell whether an erasure has come in between. */
+        /* These two commands erase names of users or channels. A background task (upkeep/sender_sweep.c) may have just
+         * read such a name, and would bring it back into the log in a command of its own. So record the index of the
+         * erasure. The task discards what it has read before this index was applied. */
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
@@ -140,16 +140,17 @@ static void propose_call(struct group *group, struct node_call *call)
     if (refuse_if_unable(group, call))
         return;
 
-    /* A user can be blocked from writing. The payloads of that user's messages must then stay out of the log. The
-     * leader knows of a block only once it has applied it. So after a restart, appends wait until the old log is
-     * applied. */
+    /* A user can be blocked from writing. The contents of that user's messages must then not even reach the log. Just
+     * after a restart, the leader may not know of a block, because it is still applying its log. So commands that
+     * append messages wait until that is done. */
     if (is_replaying_log(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
         route_postpone_or_fail(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;
     }
 
-    /* If this node is the only voter, it first checks that the rows which the command needs are not damaged
-     * (checked.c). The call may have to wait for that, or be refused. */
+    /* A command that needs a damaged row would halt this replica. If this node is the slot's only voter, no other node
+     * could take over, so the rows are checked first. false means that the call now waits for this check, or has been
+     * refused. */
     if (!checked_allows(group, call))
         return;
 
@@ -161,16 +162,16 @@ static void propose_call(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Each measurement of the free disk space allows the log to grow by a share of that space. If the share is used up,
-     * wait for the next measurement. */
+    /* The free disk space is measured only from time to time. So that the disk cannot fill up unnoticed, the log may
+     * use only a share of the free space until the next measurement. Wait if that share is used up. */
     if (!space_has_share(node)) {
         route_postpone_or_fail(group, call, ERR_BUSY,
                                "too many bytes of commands are under way for the free disk space");
         return;
     }
 
-    /* Get the bytes for the log entry: the command without the payloads that must stay out of the log. NULL means that
-     * the call now waits for a disk read, and starts again afterwards. */
+    /* Build the log entry: the command, minus the message contents that must not reach the log, such as those of a
+     * blocked user. NULL means that the call now waits for a disk read, and starts again afterwards. */
     struct blob *payload = checked_payload(group, call);
     if (payload == NULL)
         return;

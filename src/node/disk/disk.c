@@ -352,8 +352,9 @@ bool disk_is_parked(const struct group *group)
     return disk_parked(group)->runs_count > 0;
 }
 
-/* Copies the slot's entries from a disk job to the slot's parked entries, or back. Set only_unapplied if `from` is a
- * finished job: the entries that it has applied then stay behind.
+/* Appends the slot's entries in `from` to `to`. This is used to park the entries of a disk job while they wait for a
+ * disk read, and to put them into the next job afterwards. Set only_unapplied if `from` is a finished job, to skip the
+ * entries that the job has applied.
  *
  * `to` takes over the payloads. The caller must remove the old runs from `from`. */
 static void copy_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool only_unapplied)
@@ -586,8 +587,9 @@ static bool has_peer_applied(const struct group *group, raft_index index)
     return false;
 }
 
-/* Starts a race for the last parked entry of a slot. Takes the first suitable slot after that of the previous race, and
- * does nothing if there is none. */
+/* Chooses a log entry that is waiting for a disk read (a parked entry). watch_race then measures whether other nodes
+ * apply this entry much sooner than this node. The slots take turns in providing the entry. Does nothing if no slot has
+ * a suitable entry. */
 static void begin_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -728,17 +730,20 @@ void disk_watch(struct node *node)
         return;
     }
 
+    /* Other threads do the disk reads. reads.hung_ms is how long such a thread has been in a single read.
+     * reads.oldest_ms is the age of the oldest unfinished request to these threads, including its time in the queue. */
     struct background_reads reads = background_tick_reads(node);
 
-    /* The disk *hangs* if the running disk job or a single read (hung_ms) takes too long. The node must not lead
-     * then. */
+    /* The disk *hangs* while the running disk job or a single read takes too long. The node must not lead then. */
     bool write_hangs = job_age_ms > NODE_DISK_SLOW_MS;
     enum raft_may_lead may_lead_before = may_lead_now(node);
     node->disk->is_hanging = write_hangs || reads.hung_ms > NODE_READ_HUNG_MS;
 
+    /* A hang raises the alarm, which ends only after some time without hangs. */
     update_is_slow(node, write_hangs, write_hangs ? job_age_ms : reads.hung_ms);
 
-    /* Look for reads that do not hang, but are slower than on other nodes, or keep work waiting. */
+    /* Reads can be too slow even if none hangs. Check whether other nodes read much faster, and whether a request has
+     * waited too long. */
     watch_race(node);
     watch_late_reads(node, reads.oldest_ms);
 

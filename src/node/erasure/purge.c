@@ -286,7 +286,7 @@ static void add_part(struct pass *pass, const struct group *group)
 /* Begins a pass: chooses its slots, and leaves it paused until choose_working_pass starts its rewrite. */
 static void plan_pass(struct node *node, struct pass *pass)
 {
-    assert(!pass->has_key_ranges); /* rewrite_run would use those of the last pass */
+    assert(!pass->has_key_ranges); /* `pass` is reused: the keys that it purged last time must have been cleared */
     pass->parts_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
         if (includes_slot(pass, &node->groups[i]))

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The alarms of this node: problems that it reports to the operator, at most one per kind. An alarm is *raised* while
- * its count is above 0, and *active* while its cause exists.
+/* Keeps this node's alarms: the problems that it reports to the operator, at most one of each kind. An alarm is
+ * *raised* while its count is above 0, and *active* while its cause exists.
  *
- * Some kinds report a condition, and end with that condition. The *kept* kinds (is_kept) report an event: alarm_raise
- * marks such an alarm as *saved*, and it stays until an operator *clears* it, even across restarts. So a disk or memory
- * fault stays visible after the node has repaired its data. alarm_hold raises any kind as a condition.
+ * alarm_raise reports an *event*, and counts each occurrence. alarm_hold reports a lasting *condition*, which counts
+ * once.
+ *
+ * Normally an alarm ends with its cause. But a disk or memory fault must stay visible after the node has repaired its
+ * data. Such kinds are *kept* (is_kept). After an event of a kept kind, the alarm is saved to disk (is_saved). It stays
+ * raised, even across restarts, until an operator *clears* it.
  *
  * Kept alarms are saved as text: the line "lethe-alarms 1", then one line per alarm with kind, first time, last
  * time, count and detail. The disk thread writes the text at most once per second; a failing node writes it at once. */

@@ -292,7 +292,8 @@ static void relay_table_as_non_leader(struct node *node)
             continue;
         struct report *report = ensure_report(node, id);
 
-        /* A pending announcement may carry an older table. Keep needs_table set until another can be sent. */
+        /* `report` is the peer's last answer. is_pending means that the peer has yet to answer an announcement, which
+         * may have carried an older table. Leave needs_table set, to try again later. */
         if (report->is_pending)
             continue;
         notes->needs_table = false;

@@ -937,7 +937,8 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
 
     copy_as_next_revision(node, &next);
 
-    /* So far this node may have been alone, with no incarnation in its row. Record it before others join. */
+    /* This node has been alone, so its own row may still lack its incarnation. Fill in the row, or the table would show
+     * this node as one that has never connected. */
     (void)change_update_row(node, members_find(&next, node->options.id));
 
     /* Add a row for each chosen node whose name is new to the table. */

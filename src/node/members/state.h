@@ -222,8 +222,8 @@ void announce_peer_up(struct node *node, const struct peer *peer);
 node_id announce_find_leader(const struct node *node, slot_id slot);
 /* Counts the settled slots. Valid on slot 0's leader. */
 uint32_t announce_count_settled(const struct node *node);
-/* Returns the progress of the last change of the members: how many of the slots that it moves to other nodes are
- * settled. Valid on slot 0's leader. */
+/* A change of the members, such as adding a node, moves slots between nodes. Returns how many moves of the latest
+ * change are complete (settled). Valid only on the leader of slot 0. */
 uint32_t announce_count_settled_moves(const struct node *node);
 
 /* ---- change.c -------------------------------------------------------------------------------- */
@@ -247,8 +247,8 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 void change_undo_replacement(const struct node *node, const struct members_row *row, struct members *next);
 /* Proposes next as the new table. Returns ERR_CONFIG_PENDING if change_must_wait. */
 enum err change_propose(struct node *node, const struct members *next);
-/* Proposes one table that adds the chosen nodes of 'cluster.members'. is_chosen has an element for each of
- * options.members. */
+/* Grows a cluster of one node: proposes a member table that adds nodes from the setting 'cluster.members'. is_chosen[i]
+ * says whether to add node->options.members[i]. */
 enum err change_add_configured(struct node *node, const bool *is_chosen, struct why *why);
 
 /* ---- probe.c --------------------------------------------------------------------------------- */
