@@ -481,7 +481,8 @@ bool certificate_is_signed(const struct certificate_part *part)
 /* Appends the whole document except the issuer's signature. */
 static void append_unsigned(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)
 {
-    /* What was deleted and what can remain is the same in all statements. Write it only once, from the first. */
+    /* Some fields, such as the description of what was deleted, are the same in every node's statement. Write them only
+     * once, from the first statement. */
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
     put_shared_fields(out, first);

@@ -546,8 +546,8 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     if (!node_get_slot_without_counts(node, slot, ret))
         return false;
 
-    /* When node_try_get_slot calls this function, the store refuses reads that would wait for the disk.
-     * store_would_have_waited tells whether it has refused one, which makes `state` unusable. */
+    /* A caller that must not block, such as node_try_get_slot, tells the store beforehand to refuse reads that would
+     * wait for the disk. If the store has refused a read (store_would_have_waited), the counts are left out. */
     ret->has_counts = msg_get_slot_state(node->msg, slot, &state, /* why */ NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;

@@ -284,8 +284,8 @@ void member_rebuild_peers(struct raft *raft)
     for (uint8_t i = 0; i < config->learners_count; i++)
         add_peer_record(raft, records, &count, config->learners[i]);
 
-    /* Free the old records. This does not harm those that add_peer_record has copied, because it has cleared their
-     * pointer in the old array. */
+    /* Free the old records and their `inflights` arrays. A peer that stays keeps its array: add_peer_record has moved
+     * the array to the new record, and left NULL in the old one. */
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
     free(raft->peers);

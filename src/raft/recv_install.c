@@ -180,8 +180,9 @@ static void finish_install(struct raft *raft)
     struct outbox *out = &raft->out[raft->filling];
     struct raft_pos target = raft->install.target;
 
-    /* The log keeps its entries above the target only if it has the target, and none of them was applied. Otherwise it
-     * is emptied, and the driver must not write the entries or the truncation that wait in the next update. */
+    /* raft_log_install empties the log if the log lacks the target entry, or if the install has set the rows back to an
+     * older state. In that case, cancel the log writes that still wait in the next update, because they refer to the
+     * discarded entries. */
     if (!raft_log_survives(&raft->log, target)) {
         out->entries_count = 0;
         out->truncate_from = 0;
@@ -197,7 +198,7 @@ static void finish_install(struct raft *raft)
      * target is a committed entry of the leader. They can be too high if the log was emptied. */
     if (raft->commit < target.index)
         raft->commit = target.index;
-    if (raft->commit > raft->log.last) /* the install has taken a suspect replica back to an older state */
+    if (raft->commit > raft->log.last) /* a damaged log was discarded, including committed entries */
         raft->commit = raft->log.last;
     if (raft->verified < raft->commit || raft->verified > raft->log.last)
         raft->verified = raft->commit;
@@ -245,19 +246,17 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
 
     if (packet->flags & RAFT_REFUSED) {
         /* The peer has refused the install, or could not finish it. After a failed delta, the next attempt is a full
-         * install.
-         *
-         * The exception is a delta whose base the peer has not reached. For example, it had the changes since entry 100
-         * (install.base), but a restart has set the peer back to entry 90 (p->applied). A delta since entry 90 can
-         * still succeed. */
+         * install, unless the delta merely began too late in the log. For example, the leader offered the changes since
+         * entry 100 (install.base), but a restart has set the peer back to entry 90 (p->applied). A delta since entry
+         * 90 can still succeed. */
         bool had_reached_base = p->install.base <= p->applied;
         if (p->install.kind == RAFT_DELTA && had_reached_base)
             p->must_install_full = true;
         install_fail(raft, p);
 
-        /* A peer also refuses a target that is below its applied index. A new leader can make such an offer, because a
-         * target must be committed, and its commit index may lag behind the peer's. So adopt the peer's commit index,
-         * which allows a later target next time. */
+        /* The peer may have refused because it has already applied entries beyond the target. This can happen after an
+         * election: the new leader offers only what it knows to be committed, and the peer may know of later commits.
+         * Adopt the peer's commit index, so that the next offer can have a later target. */
         state_set_commit(raft, MIN(packet->commit, raft->log.last));
         return OK;
     }

@@ -666,19 +666,19 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     if (!rocks_has_space_for_flush(rocks))
         return rocks_fail_no_space(why);
 
-    /* A flush adds a table, and can trigger a compaction. So first update three settings: whether compactions may run
-     * (depends on free space), the size of tables (on the amount written), and the size of the block cache (on the
-     * memory that open tables use). */
+    /* A flush adds a table, and can trigger a compaction. So first bring three settings up to date. Allow compactions
+     * only if the disk has room. If a purge has selected small tables and much was written since, return to the normal
+     * size. Adjust the block cache to the memory that the open tables use. */
     rocks_update_auto_compactions(rocks);
     rocks_levels_revert_if_many_writes(rocks);
     set_cache_capacity(rocks);
 
-    /* The column families share the write-ahead log, so RocksDB can delete a log file only after both are flushed. The
-     * one that is flushed first can get new rows before the second flush begins, and these keep another log file alive.
-     * To keep that time short, start with the delete log, which is quick to flush.
+    /* RocksDB can delete a file of the write-ahead log only when both column families have flushed their rows in it.
+     * Rows that arrive between the starts of the two flushes can therefore keep a file on disk. The delete log is quick
+     * to flush, so it goes first, which keeps this gap short.
      *
-     * A FAILPOINT lets a test crash the process here. That is meant for the real database, not for the temporary one
-     * (is_scratch) in which a starting node checks that purges work. */
+     * A FAILPOINT lets a test crash the process. Skip it in the temporary database of the startup self-test
+     * (is_scratch), because the tests aim at the real database. */
     if (!rocks->is_scratch)
         FAILPOINT("store.flush");
     err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);

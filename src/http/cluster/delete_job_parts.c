@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads each slot's part of delete jobs, and adds the parts up (delete_job_parts.h).
+/* Finds out how far delete jobs have come in the whole cluster. Each slot knows only the progress in its own channels
+ * (its part of the job), so this file asks the slots and adds up their answers.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that a
  * selector (struct selection) matches: those of some users, channels or times. Each slot stores its own part of the

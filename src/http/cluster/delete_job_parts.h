@@ -40,10 +40,10 @@ struct job_reading {
  * req->state must point to a struct job_reading: its `ids` name the jobs, and its `sums` get the results. A slot that
  * cannot be read does not fail the request, and is counted in unreadable_slots_count. */
 void job_parts_read(struct request *req, request_handler *next);
-/* A slot can tell whether its part of a job is confirmed only if the query says how far the consumers are. This
- * function returns the array for such a query: for each of reading->consumers, which channels it follows, and up to
- * which log index it has confirmed the deletes of `slot`. The array is valid until the scan moves on to its next group
- * of slots. */
+/* Returns an array that says, for each of reading->consumers, which channels the consumer follows, and up to which log
+ * index it has processed the deletes of `slot`. The caller sends the array with its query to that slot, which needs it
+ * to tell whether the consumers have processed a job's deletes. The array is valid until the scan moves on to its next
+ * group of slots. */
 const struct consumer_progress *job_parts_consumer_progress(struct job_reading *reading, uint32_t slot);
 
 /* Returns the number of slots in the cluster. Call it after job_parts_read. */

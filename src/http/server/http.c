@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts and stops the server, and changes its options. The event loops are in loop.c.
+/* Starts and stops the HTTP server, and changes its options. The event loops are in loop.c.
  *
  * Terms: A call (struct node_call) is an asynchronous operation that the node carries out for a request. A reader is
  * a request that may stay open for long: a long poll or a stream. A mailbox is the queue through which other threads
@@ -63,8 +63,9 @@ static void stop_and_free(struct http *http)
     worker_stop(&http->cpu_workers);
     worker_stop(&http->read_threads);
 
-    /* loop_close closes the loop's connections. If a listener has is_full set, closing a connection can wake the first
-     * loop through its mailbox. But the first loop and its mailbox are closed first, so clear the flags beforehand. */
+    /* is_full means that a listener has stopped accepting because it has too many connections. Closing one of them then
+     * wakes loops[0], so that it accepts again. Clear the flag first: otherwise, closing the connections of loops[1]
+     * below could wake loops[0], which is already closed by then. */
     for (int i = 0; i < LISTENERS; i++)
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -106,9 +107,9 @@ static struct http *new_http(const struct http_options *options, struct node *no
     struct http *http = alloc_zero(sizeof(*http));
     http->magic = HTTP_MAGIC;
 
-    /* Copy the options. The caller's strings do not live as long as the server, so every assignment to shared.options
-     * below replaces such a string with a buffer of the server, or clears it. http_start fills the buffers `address`
-     * and `admin_address`. */
+    /* The copied options still point to the caller's strings, which may be freed while the server runs. So this
+     * function redirects each such pointer to a buffer in `http`, or clears it. The buffers `address` and
+     * `admin_address` are filled later, by http_start. */
     http->shared.options = *options;
     memcpy(http->prefix, options->metrics_prefix, strlen(options->metrics_prefix) + 1);
     http->shared.options.metrics_prefix = http->prefix;

@@ -54,7 +54,7 @@ enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consume
  * arrive in any order. */
 static void move_cursor(struct consumer *stored, const struct consumer *stated, struct arena *arena)
 {
-    assert(stored->cluster == stated->cluster); /* log indexes of two histories cannot be compared */
+    assert(stored->cluster == stated->cluster); /* log indexes cannot be compared across a restore */
     uint32_t count = MAX(stored->slots_count, stated->slots_count);
     uint64_t *indexes = arena_alloc(arena, count * sizeof(*indexes));
     for (uint32_t slot = 0; slot < count; slot++) {
@@ -112,8 +112,9 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
     bool exists = at < consumers->count && bytes_is_equal(consumers->items[at].stated.name, stated.name);
     struct consumer_state *item = exists ? &consumers->items[at] : NULL;
 
-    /* The request must have the consumer's channel filter, and come from its owner: the access token that created it.
-     * An empty owner, from a request that needed no token, matches any. */
+    /* A request for an existing consumer must name the same channel type and prefix as the stored consumer. It must
+     * also come from the consumer's owner, the access token that created it. The owners are not compared if either is
+     * empty, as for a request that needed no token. */
     if (exists) {
         enum consumer_outcome outcome = consumer_check_same(&item->stated, &stated);
         if (outcome != CONSUMER_ACCEPTED)

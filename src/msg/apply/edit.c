@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * EDIT: replaces the payload of a message. The old payload counts as deleted: the edit writes a delete record, from
- * which purges, certificates, clients and restores learn of it.
+ * Applies the command EDIT, which replaces the payload of a message. The old payload counts as deleted, so the edit
+ * writes a delete record. That record tells purges, certificates, clients and restores about the old payload.
  *
  * The message row is written again, with a new salt. Its running totals (struct totals) do not change, because later
  * rows build on them. The difference between the new size and hash and those counted in the totals is the message's
@@ -50,11 +50,13 @@ static enum err message_read_error(const struct head *head, enum err err, uint64
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* Called for an edit with `erase` that looks like a duplicate. It is one only if the message's last edit was an erasure
- * too. Looks that up in the delete log, and clears target->result.duplicate if it was not, or if its record is gone. */
+/* An edit with `erase` repeats the message's last edit, and was therefore marked as a duplicate (a retry). But if the
+ * last edit did not have `erase`, reporting success would promise an immediate purge that nobody has started. So this
+ * function clears target->result.duplicate, unless the last edit's delete record still exists and shows an erasure. */
 static enum err check_duplicate_was_erasure(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
 {
-    enum err err = msg_apply_flush(msg, why); /* the open batch may remove the record */
+    /* The lookup below sees only the store, so first write the pending changes to it. */
+    enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
 
@@ -203,7 +205,7 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
                                        .ranges = &(struct range){edit->seq, edit->seq},
                                        .ranges_count = 1,
                                        .origin = edit->origin};
-    record.origin.previous_index = 0; /* an edit has only one record, so there is no previous one to point to */
+    record.origin.previous_index = 0; /* only used to link the records of a delete that was split */
     record.origin.erases = (entry->command->flags & COMMAND_ERASE) != 0;
     record.origin.replaced_version = message_version(&old->body);
     delete_put_record(msg, slot, &record);
@@ -302,9 +304,8 @@ enum err edits_find(struct msg *msg, const struct head *head, struct range *rang
     enum { STEPS_OF_SEEK = 5 }; /* a seek counts as much as listing this many messages */
     enum err err = OK;
 
-    /* Each call of seek_and_list_edits seeks once in the index of edited messages, and moves next_range past at
-     * least one range. After seeks_max calls, drop the remaining ranges from this delete. The test of next_range
-     * matters only if seeks_max is 0: the delete must not lose all its ranges. */
+    /* Each round seeks once in the index of edited messages, and advances next_range by at least one. When the seeks
+     * are used up, cut the delete down to the ranges that were examined, but never to zero ranges. */
     uint32_t seeks_max = steps_max / STEPS_OF_SEEK, next_range = 0;
     bool has_edits = head->row.edited_count > 0;
     for (uint32_t seeks = 0; err == OK && has_edits && next_range < *ranges_count; seeks++) {

@@ -409,9 +409,11 @@ struct edits {
     } *items; /* in msg->arena; ascending */
     uint32_t count, capacity;
 };
-/* Lists in *ret the edited messages in the ranges of a delete, which must subtract their excess (edits_apply_delete).
- * steps_max limits the work: both the messages listed and the seeks in the store. At the limit, this function shortens
- * the delete, by lowering *ranges_count and perhaps the end of the last range. A later command deletes the rest. */
+/* Lists in *ret the edited messages among the seqs that a delete is about to remove (`ranges`). The delete computes the
+ * removed size and hash from running totals, which ignore edits. edits_apply_delete corrects both from this list.
+ *
+ * steps_max limits the number of listed messages, and of seeks in the store. At the limit, this function shortens the
+ * delete, by lowering *ranges_count and perhaps the end of the last range. A later command deletes the rest. */
 MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
                              uint32_t steps_max, struct edits *ret, struct why *why);
 /* Completes a delete for its edited messages up to last_seq. The delete has subtracted only their first versions from

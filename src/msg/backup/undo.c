@@ -88,12 +88,13 @@ static struct listed_channel *add_successor(struct msg_merge *merge, const struc
     return catalog_add_channel(merge->decider, old_channel->name, &row);
 }
 
-/* Makes the seqs of a forgotten channel count as ordinary deleted seqs of channel->successor, so that messages can
- * return to them. old_channel: the forgotten channel, as the current source has it.
+/* Prepares channel->successor to take back the messages of the forgotten channel of the same name. A message can return
+ * only to a seq that counts as deleted, so this function marks the old seqs that way. old_channel is the forgotten
+ * channel, as the current source has it.
  *
- * For example, the forgotten channel had the seqs 1 to 100. A new channel of the same name then began at 101, and lists
- * 1 to 100 both as deleted and as skipped (never used). After this call they are only deleted, except for those that
- * the forgotten channel itself had skipped. */
+ * For example, the forgotten channel had the seqs 1 to 100. Its successor began at 101, and lists 1 to 100 both as
+ * deleted and as skipped (never used). This function takes them off the list of skipped seqs, except for those that the
+ * forgotten channel had skipped too. */
 static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_channel *channel,
                                   const struct listed_channel *old_channel)
 {
@@ -105,16 +106,15 @@ static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_c
         row->last_seq = last_seq;
         row->last_timestamp_ms = MAX(old_channel->row.last_timestamp_ms, channel->forgotten.time_ms);
 
-        /* A channel remembers in import_position how far a bulk import of messages has come, so that repeating the
-         * import brings no deleted message back. That position was lost with the channel. Set it to the time at which
-         * the channel was forgotten, so that imports ignore all older messages. A count of 0 would mean "not set". */
+        /* A repeated bulk import must not bring deleted messages back, so imports ignore the messages up to a channel's
+         * import_position. The forgotten channel's position is lost. In its place, use the time at which the channel
+         * was forgotten. `count` is 1 because 0 would mean that no position is set. */
         row->import_position = (struct import_position){.time_ms = channel->forgotten.time_ms, .count = 1};
         ranges_add(&successor->deleted, 1, last_seq);
     }
 
-    /* The seqs up to last_seq are now deleted in either case. Rebuild the list of skipped seqs from two parts, ignoring
-     * any invalid range (start > end) that a source has supplied. Above last_seq, keep what the successor has
-     * skipped. */
+    /* Rebuild the successor's list of skipped seqs. Above last_seq, the list stays as it is. Both loops ignore invalid
+     * ranges (start > end). */
     struct ranges skipped = {0};
     for (uint32_t i = 0; i < skipped_count(row->skipped); i++) {
         struct range range = skipped_at(row->skipped, i);
@@ -122,7 +122,8 @@ static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_c
             ranges_add(&skipped, MAX(range.start, last_seq + 1), range.end);
     }
 
-    /* Up to last_seq, take what the forgotten channel had skipped, as far as the list has room. */
+    /* Up to last_seq, list only what the forgotten channel had skipped. If the list gets full, the remaining ranges
+     * count as ordinary deleted seqs. */
     for (uint32_t i = 0; i < skipped_count(old_channel->row.skipped) && skipped.count < SKIPPED_RANGES_MAX; i++) {
         struct range range = skipped_at(old_channel->row.skipped, i);
         if (range.start <= range.end && range.end <= last_seq)
@@ -293,8 +294,7 @@ static void account_returned_message(struct undone_channel *channel, struct send
     row->first_seq = row->first_seq == 0 ? seq : MIN(row->first_seq, seq);
     row->log_index = MAX(row->log_index, message_id_log_index(message->decoded.message.message_id));
 
-    /* last_timestamp_ms must not be below the time of any message. A successor without messages may have a lower
-     * one. */
+    /* A channel's last_timestamp_ms must be at least the time of each of its messages, which now include this one. */
     target->row.last_timestamp_ms = MAX(target->row.last_timestamp_ms, message->decoded.message.timestamp_ms);
 }
 
@@ -455,8 +455,9 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 {
     const struct msg_merge_options *options = &merge->options;
 
-    /* The undone records have removed deleted_count messages, and `judged_seqs` has those that were found in a source.
-     * The rest stay deleted: no source had them, or the delete log does not reach back to the source that did. */
+    /* The deletes that are taken back had removed deleted_count messages. The merge has found and decided about those
+     * in judged_seqs. Report the rest as still deleted. Either no source has these messages, or their source is too old
+     * to use, because the delete log no longer lists all deletes since then (has_short_log). */
     uint64_t judged_count = ranges_size(&channel->judged_seqs);
     if (judged_count < channel->deleted_count) {
         const struct msg_kept unseen = {.count = channel->deleted_count - judged_count,

@@ -342,8 +342,8 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
     const struct view *view = plan->view;
     plan->due_ms = MSG_NEVER;
 
-    /* The delete is applied later. planned_for records what the plan assumes, so that the delete has no effect if that
-     * is no longer true. */
+    /* The limits may change before the delete is applied. So the delete carries the limits that it was planned for, and
+     * has no effect if they no longer hold. */
     plan->planned_for = (struct command_limits){.max_age_ms = limits->max_age_ms,
                                                 .max_messages = limits->max_messages,
                                                 .max_bytes = limits->max_bytes,
@@ -692,8 +692,9 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
         struct msg_expired_channel *result =
             add_channel_to_result(&checker, query->channels[i].channel, query->channels[i].ttl_from_ms);
 
-        /* One call handles at most DROP_TTLS_MAX ttl rows in all, because the stale ones must fit into one command.
-         * Reserve some of these for the channels that follow, so that a channel with a backlog cannot starve them. */
+        /* All channels share a budget of DROP_TTLS_MAX ttl rows, because a single command must be able to drop the rows
+         * whose messages are already deleted. Reserve a part of the budget for the channels that follow, so that one
+         * channel with many rows cannot use it up. */
         uint32_t later_channels = query->count - 1 - i;
         uint32_t reserved_rows = MIN(later_channels * TTL_ROWS_RESERVED_PER_CHANNEL, DROP_TTLS_MAX / 2);
         checker.ttl_rows_max = DROP_TTLS_MAX - reserved_rows;
@@ -910,7 +911,9 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     return err;
 }
 
-/* Counts the messages that would be deleted without the legal hold whose name is query->hold_to_lift. */
+/* Counts the messages that would be deleted if the legal hold named query->hold_to_lift were removed. One query counts
+ * only a part of the slot. It returns the position where it stopped in ret->next (a channel) and ret->ttl_place (a
+ * place in that channel's ttl rows). The next query passes these as query->after and query->ttl_place. */
 static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                              struct msg_rules *ret, struct why *why)
 {
@@ -930,9 +933,8 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
     if (!resumes_channel)
         return count_lifted_channels(&lift, why);
 
-    /* The previous query has stopped within the ttl rows of the channel query->after. This query counts only that
-     * channel, and returns it as ret->next again. count_lifted_channel sets ret->ttl_place, which tells the next query
-     * whether to continue in this channel or after it. */
+    /* The previous query stopped in the middle of a channel. Continue with only that channel, so ret->next stays the
+     * same. count_lifted_channel records in ret->ttl_place whether the channel is now finished. */
     ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
     enum err err = view_move_to_channel(view, query->after, why);
     return err == OK && view->exists ? count_lifted_channel(&lift, /* may_have_ttl_rows */ true, query->ttl_place, why)

@@ -1,7 +1,7 @@
-/* SPDX-License-Identifier: Apache-2.0 */
-/* Calls that every member of a slot carries out: log compactions, checks, and the status of replicas. Each member
- * gets its own call (a *part*), and the original call ends when all parts have ended. A call that asks whether a delete
- * is purged also goes to the nodes that may have held the slot before.
+/* Sends one request to all nodes that hold a slot, and collects their answers. This is used for log compactions,
+ * checks, and the status of replicas. Each node gets its own copy of the call (a *part*), and the original call ends
+ * when all parts have ended. A call that asks whether a delete is purged also goes to the nodes that may have held the
+ * slot before.
  *
  * Terms: a *call* is a request that the node's event loop carries out. A *slot* is a shard with its own Raft group; its
  * *members* are the nodes in that group, and a *former replica* is a node that was in it. A *fan* is the state of one

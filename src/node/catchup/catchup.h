@@ -30,8 +30,9 @@ void catchup_receive(struct node *node, node_id from, const struct chunk *chunk,
 /* ---- the leader ------------------------------------------------------------------------------ */
 /* Starts or queues a session for a peer that, according to the Raft core, needs an install. */
 void sender_start_or_queue(struct group *group, const struct raft_need *need);
-/* Ends the sessions that the Raft core no longer tracks, or all sessions if this replica may no longer lead. Call it
- * whenever the core's output has been processed, and after the replica's rows were found to be wrong. */
+/* Ends the sessions whose install the Raft core has completed or given up. Ends all sessions of the slot if this
+ * replica is no longer the leader, or has damaged rows, which must not be copied. Call it whenever the core's output
+ * has been processed, and when such damage is found. */
 void sender_end_obsolete_sessions(struct group *group);
 /* Called when the connection to peer has broken. Its sessions then send their chunks again at its next request. */
 void sender_on_link_broken(struct node *node, node_id peer);

@@ -232,7 +232,8 @@ static void record_if_unknown_member(struct node *node, node_id id, bool is_prob
 }
 
 /* Raises the alarm other_cluster for the node `name`. That node has a copy of this data directory (is_copy), or else
- * data of the cluster `theirs`. is_probed says that a probe has found the node; otherwise it has called. */
+ * data of the cluster `theirs`. is_probed is true if this node opened the connection, and false if the other node
+ * did. */
 static void raise_other_cluster(struct node *node, const char *name, const struct cluster_identity *theirs,
                                 bool is_copy, bool is_probed)
 {
@@ -250,8 +251,9 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
                    name, cluster_identity_text(theirs).text, cluster_identity_text(ours).text);
     }
 
-    /* The result of a probe is trusted, so alarm_raise saves the alarm, which then outlasts a restart. A call can
-     * come from anyone, so alarm_hold keeps the alarm only in memory. grow_tick ends it when the calls stop. */
+    /* A probe goes to an address that the operator has configured, so its answer is trusted: alarm_raise saves the
+     * alarm across restarts. An incoming connection can be from anyone, so alarm_hold keeps the alarm only in memory,
+     * and grow_tick ends the alarm when the other node stops connecting. */
     if (is_probed)
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
     else
