@@ -399,7 +399,7 @@ static bool read_consumers(const struct jvalue *counts, struct certificate *cert
 
 enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret, struct why *why)
 {
-    struct certificate_statement shared = {0};
+    struct certificate_statement shared = {0}; /* the fields that are the same in every member's statement */
     *ret = (struct certificate){0};
     enum err err = read_shared_fields(document, arena, &shared, why);
     if (err == OK)

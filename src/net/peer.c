@@ -294,8 +294,9 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
     update_up_state(peer, /* is_gone */ false);
 }
 
-/* Handles a frame on an outgoing link. Only the reply to this node's HELLO is valid here; link.c handles pongs itself.
- * Returns an error only for an invalid frame. A refusal by either side ends the link by itself, and returns OK. */
+/* Handles a frame on an outgoing link. The only valid frame here is the reply to this node's HELLO. If both nodes
+ * accept each other, the outlet opens. Returns an error only for an invalid frame. If one node refuses the other, the
+ * result is OK, because outlet_handle_refusal or outlet_send_refusal takes care of ending the link. */
 static enum err on_outlet_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
     struct net_outlet *outlet = link->outlet;

@@ -334,9 +334,9 @@ static enum err handle_suspect_flag(struct node *node, slot_id slot, struct load
     if (err != OK)
         return slot_error(slot, err, "cannot read whether the log is complete", /* index */ 0, why);
 
-    /* The only voter of a slot has no leader to get an install from, so its amnesia would never end. It therefore
-     * clears the flag itself, and relies on the core, which compares the log with the promise file. If the promise file
-     * was lost too, the core has nothing to compare with, so the flag stays. */
+    /* If this node is the slot's only voter, no leader can send it an install, so the flag would block the slot
+     * forever. Clear the flag in that case. The core still notices lost entries, because it compares the log with the
+     * promise file. Without that file a loss would go unnoticed, so then the slot must stay blocked. */
     const struct raft_config *config = &loaded->configs[loaded->configs_count - 1].config;
     bool is_only_voter = config->voters_count == 1 && config->voters[0] == node->options.id;
     if (is_suspect && !are_promises_lost && is_only_voter)

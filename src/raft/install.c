@@ -88,7 +88,8 @@ static void end_install(struct progress *p)
  * continues after that entry. */
 void install_succeed(struct raft *raft, struct progress *p, raft_index target_index)
 {
-    /* Keep the session, to recognize late replies that still report this install as running. */
+    /* A delayed reply from the peer may still report this install as running. Keep the install's id, so that such a
+     * reply does not cause another install. */
     p->finished_install_id = p->install.session;
     p->must_install_full = false;
     p->failures = 0;

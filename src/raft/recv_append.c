@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* APPEND and HEARTBEAT on a follower (thesis 3.5), and their replies on the leader.
+/* Handles the packets of Raft's log replication (Ongaro's thesis on Raft, 3.5). A follower receives the leader's
+ * APPENDs, which carry log entries, and its HEARTBEATs. The leader receives the replies to both.
  *
  * The log up to `verified` equals that of the leader of this term. Entries above it may come from an older leader, so
  * they are neither acknowledged nor committed. An acknowledgement is sent when its entries are durable (R2).
@@ -269,8 +270,8 @@ static void reset_if_peer_restarted(struct raft *raft, struct progress *p, const
     /* The new process may not know of an install that the old one accepted, so the leader must repeat its offer. */
     p->install_accepted = false;
 
-    /* finished_install_id serves to ignore late replies that still report that install as running. The new process has
-     * sent no such replies. If it reports the install as running, the leader must believe it. */
+    /* After an install has succeeded, the leader keeps its id, in order to ignore delayed replies that say "still
+     * installing". If the peer says so after a restart, the install really is unfinished. So forget the id. */
     p->finished_install_id = 0;
 
     /* The APPENDs in flight were lost in the restart, so probe the peer again. */

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Replication on the leader (Ongaro's thesis on Raft, 3.5 and 10.2).
+/* Sends the leader's log entries to the other members in APPEND packets, and commits the entries that a majority has
+ * (Ongaro's thesis on Raft, 3.5 and 10.2). APPENDs do not wait for the leader's own disk (thesis 10.2.1).
  *
- * Events only set replicate_wanted. APPENDs are created when the driver takes the update, so that all events since
- * the last update share packets. An APPEND names a range of indexes, and the driver adds the entries. This module
- * does not know the sizes of applied entries, so after such a range the peer gets no more until the driver calls
- * raft_filled. APPENDs do not wait for the leader's own disk (thesis 10.2.1).
+ * An event, such as a new entry, only sets replicate_wanted. APPENDs are created when the driver takes the next update,
+ * so that many events share one packet. An APPEND names a range of indexes, and the driver adds the entries. This
+ * module does not know the sizes of entries that are already applied. After an APPEND with such entries, the peer gets
+ * no more until the driver has reported their size with raft_filled.
  *
  * Terms:
  * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
@@ -162,7 +163,9 @@ static uint32_t budget_of(const struct raft *raft, const struct progress *p)
     return (uint32_t)MIN(left_bytes, raft->options.append_max_bytes);
 }
 
-/* Sends one APPEND to find out where the peer's log matches, unless such a probe is unanswered. */
+/* Sends a probe, unless the previous one is still unanswered. A probe is an APPEND with entries from p->next on. The
+ * peer accepts it only if it has the entry before p->next, so the reply shows whether the two logs match up to
+ * there. */
 static void send_probe(struct raft *raft, struct progress *p)
 {
     if (p->probe_sent)
@@ -173,7 +176,7 @@ static void send_probe(struct raft *raft, struct progress *p)
     bool unused_is_known;
     uint32_t budget = raft->options.append_max_bytes;
     raft_index last = raft->log.last;
-    if (p->next <= last) /* otherwise the probe has no entries, and only tests the leader's last one */
+    if (p->next <= last) /* otherwise there are no entries to send, and the APPEND is empty */
         last = plan_append(raft, p->next, budget, &unused_bytes, &unused_is_known);
     send_append(raft, p, p->next, last, budget);
 }

@@ -64,8 +64,7 @@ static enum err decode_slot_value(struct bytes key, struct bytes value, struct s
     return record_opaque_decode(STORE_SLOTS, key, value, &ret->small);
 }
 
-/* Decodes a row of the delete log. Only records are valid, not the rows of their indexes. `extra` provides the
- * memory for the record's ranges. */
+/* Decodes a delete record. `extra` provides the memory for the record's ranges of seqs. */
 static enum err decode_delete_record(struct bytes key, struct bytes value, struct buf *extra, struct store_row *ret)
 {
     /* The key is: be16 slot, u8 kind of row, be64 log index. */
@@ -73,8 +72,8 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
         return ERR_CORRUPT;
     ret->slot = slot_of_key(key);
 
-    /* The indexes of the delete log are in the same family. To reject their keys, build the key of the record with this
-     * slot and log index, and compare. */
+    /* The same family also has lookup rows, which only help to find records. To reject such a row, build the key that a
+     * record with this slot and log index would have, and compare. */
     struct store_key built_key;
     key_delete_record(&built_key, ret->slot, ret->log_index);
     if (!key_is(key, &built_key))
@@ -182,6 +181,8 @@ enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, 
     return record_edit_decode(key, value, &ret->message.edit);
 }
 
+/* Builds the key under which `row` is stored. The family STORE_USERS holds proofs and delete jobs as well as user rows,
+ * and row->kind tells them apart. */
 static void make_key(const struct store_row *row, struct store_key *ret)
 {
     switch (row->family) {

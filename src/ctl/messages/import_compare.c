@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides the outcome of a line of an import. For a line that is not new, and in a dry run, it reads what the server
- * has in the channel. Thread: the channel's worker.
+/* An import sends the lines of a file to the server as messages. This file decides what to report for each line, for
+ * example that it is a duplicate. If the line is not new, or in a dry run, that requires reading the channel from the
+ * server. Thread: the channel's worker.
  *
  * Terms:
  * - An item is a line with a message or a hole, and its target is the import's state for its channel.
@@ -130,8 +131,9 @@ static bool fetch_stored_fingerprints(struct import_worker *worker, struct impor
         client_url_append_query_u64(&path, "start_seq", from_seq);
         client_url_append_query_u64(&path, "limit", PAGE_MESSAGES);
 
-        /* Only this line and later ones will be compared. An import never stores a line with a time before that of its
-         * import position, so older messages cannot match. The time is 0 if the input has had none yet. */
+        /* Skip the messages that are too old to match. import_position.time_ms is the highest timestamp in the
+         * channel's input up to this line (0: none). If an earlier import has stored this line or a later one, the
+         * stored message has at least that timestamp. */
         if (item->import_position.time_ms != 0)
             client_url_append_query_u64(&path, "since", item->import_position.time_ms);
 

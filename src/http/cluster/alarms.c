@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes below /v1/alarms, and the metrics of alarms. An alarm belongs to one node, and its id begins with
- * that node's id. Any node lists and clears the alarms of all. Overdue background work is listed together with them.
+/* Lets an operator list and clear alarms (/v1/alarms), and writes their metrics. An alarm is a problem that a node
+ * reports. That node is the alarm's owner, and the alarm's id begins with the owner's id. The operator can send these
+ * requests to any node. The list also shows background work that is overdue.
  *
- * Terms: An alarm is a problem that a node reports to the operator; its owner is that node. A report is what a node
- * says about itself, including its alarms and its overdue work (reports.h). A slug is the name of a kind in the API,
- * such as "slow_disk". A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous
- * operations of the node) and names the next handler. */
+ * Terms: A report is what a node says about itself, including its alarms and its overdue work (reports.h). A slug is
+ * the API's name for a kind of alarm, such as "slow_disk". A request runs as a chain of handlers. Each one replies, or
+ * waits for calls (asynchronous operations of the node) and names the next handler. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The status page. The build embeds the files of src/http/ui into the program. The page uses the
- * same API as other clients. It loads nothing from other servers, and the content policy enforces
- * that. */
+/* Serves the status page at /ui/, which shows the cluster in a browser. The build embeds the page's files (src/http/ui)
+ * into the program. The page uses the same API as other clients. Its Content-Security-Policy forbids loading anything
+ * from other servers. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -46,7 +46,8 @@ static void write_channel(const struct request *req, struct buf *out, const stru
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
 
-    /* These seqs were never used, because a restore has continued after them. */
+    /* A seq is the number of a message in its channel. After a restore from a backup, the numbering jumps ahead, so
+     * that the seqs of lost messages are not used again. "skipped" lists these gaps. */
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
 
     jwrite_member_bool(out, "held", channel->hold.len > 0);
@@ -62,16 +63,15 @@ static void write_channel(const struct request *req, struct buf *out, const stru
         buf_put_u8(out, '}');
     }
 
-    /* The channel's retention limits say when its old messages expire. Only a list shows them. The reply for a single
-     * channel can be cached by its ETag, which does not change with the limits, so a client could keep seeing old
-     * ones. */
+    /* The retention limits say when the channel's old messages expire. The reply for a single channel leaves them out:
+     * its ETag does not depend on the limits, so a client's cache could keep showing outdated limits. */
     const struct retention limits = {.max_age_ms = channel->retention_max_age_ms,
                                      .max_messages = channel->retention_max_messages,
                                      .max_bytes = channel->retention_max_bytes};
     if (is_listed && !retention_is_none(&limits)) {
         jwrite_key(out, "retention");
         buf_put_u8(out, '{');
-        retention_limits_write(out, &limits, /* is_rule */ false); /* a rule would have max_idle too */
+        retention_limits_write(out, &limits, /* is_rule */ false);
         buf_put_u8(out, '}');
     }
 
@@ -349,8 +349,9 @@ static void add_piece_and_advance(struct request *req, struct channels_state *st
     }
 }
 
-/* Runs when scan->slot has answered with a piece, and adds its channels to the candidates. Fails a list by time that
- * has read too many channels. */
+/* Runs when scan->slot has answered a query with some of its channels, and adds them to the candidates for the page.
+ * With order=recent, every matching channel must be read to find the most recent ones. To limit that work, the request
+ * fails after more than CHANNELS_READ_MAX channels. */
 static enum err visit_slot_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct channels_state *state = (struct channels_state *)scan; /* scan is its first member */

@@ -599,7 +599,8 @@ static enum err read_channel_filter(struct request *req, struct list_state *stat
     return OK;
 }
 
-/* Chooses the slots to list: that of the channel, the one in the parameter `slot`, or all. */
+/* Chooses the slots whose delete records are listed. If the request names a channel, only that channel's slot is read.
+ * Otherwise the URL parameter `slot` selects one slot, and the default is all slots. */
 static enum err set_slots(struct request *req, struct list_state *state, struct why *why)
 {
     uint32_t slots = node_slot_count(http_node(req->http));

@@ -237,9 +237,11 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
  * which the caller must then write.
  *
  * The retention limit max_idle deletes all messages of a channel whose last message is too old. An import begins
- * with the oldest messages, so its channel looks idle until the newer ones arrive. But max_idle spares a channel for
- * a while after its created_ms. So for each old message, this function restarts that period: it advances created_ms
- * to time_ms, the time of the command. */
+ * with the oldest messages, so its channel looks idle until the newer ones arrive.
+ *
+ * However, max_idle spares a new channel: for one day after its created_ms, or for the length of max_idle if that is
+ * shorter. So each old message restarts that protection, by advancing created_ms to time_ms, the time of the
+ * command. */
 static bool extend_idle_protection(const struct slot *slot, struct head *head, const struct command_original *original,
                                    uint64_t time_ms)
 {
@@ -522,7 +524,8 @@ static void store_all(struct msg *msg, struct slot *slot, const struct entry *en
         const struct command_part *part = &append->parts[p];
         struct plan_part *planned = &plan->parts[p];
 
-        /* The conditions are tested once for each part, because its own messages change the channel. */
+        /* A part can have conditions, such as "the channel's last seq is 7". Test them once, before storing any of its
+         * messages. Otherwise the first message would get seq 8, and make the second one fail. */
         planned->condition_err = check_conditions(part, planned->head);
         struct head *head = planned->head;
         bool has_new_import_position = false;
@@ -530,8 +533,7 @@ static void store_all(struct msg *msg, struct slot *slot, const struct entry *en
             const struct command_original *original = original_of(part, m);
             store_or_refuse(msg, slot, entry, plan, planned, &part->messages[m], original, position);
 
-            /* Advance the channel's import position, so that a repeated import skips this message. The import position
-             * is in the channel row, so the channel must exist. */
+            /* Record in the channel's row how far the import has come, so that a repeated import skips this message. */
             bool is_imported = original->import_position.count != 0 && plan->results[position].err == OK;
             if (is_imported && head->exists &&
                 import_position_is_after(original->import_position, head->row.import_position)) {

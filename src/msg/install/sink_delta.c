@@ -387,8 +387,9 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
     /* The cached deleted ranges of the channel are about to become outdated. */
     sink_unload_channel(sink);
 
-    /* The received range can cover too many existing ones for one batch, so work in rounds. `cleared` is the first
-     * part of it that is cleared so far. Usually the first round clears all of it. */
+    /* The received range can cover more existing ranges than one batch may remove, so work in rounds. Usually one round
+     * is enough. remove_inside_range reports how far it has come: it sets cleared.end to the last seq that it has
+     * cleared, and cleared.at_end to the running totals at that seq. */
     for (;;) {
         struct row_deleted cleared = *received;
         enum err err = remove_inside_range(sink, row->channel, received, &cleared.end, &cleared.at_end, why);
@@ -678,7 +679,9 @@ static enum err prefetch_edits(struct store *store, const struct store_row *row,
     return store_iter_done(iter);
 }
 
-/* Reads into the store's cache the existing rows that sink_merge will read first for this row. */
+/* To merge the received `row`, sink_merge must look up what the receiver already has. This function makes those lookups
+ * in advance, so that the merge finds the rows in the store's cache and need not wait for the disk. The results are
+ * discarded; `value` is only a buffer for them. */
 static enum err prefetch_existing(struct store *store, const struct store_row *row, struct store_value *value)
 {
     struct store_row existing;

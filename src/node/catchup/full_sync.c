@@ -18,7 +18,10 @@ void full_sync_call(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Order the copy, if that node is a member of the slot. The answer does not wait for the copy. */
+    /* Order the copy, if the receiving node is a member of the slot. The answer does not wait for the copy.
+     *
+     * The receiver will discard its own data first. So the order fails with ERR_BUSY unless a majority has all
+     * committed entries even without the receiver. */
     struct raft_status status;
     raft_status(group->raft, &status);
     enum err err = ERR_NOT_FOUND;

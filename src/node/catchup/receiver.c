@@ -622,8 +622,9 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
         send_fetch(group);
 }
 
-/* Handles the result of SINK_FINISH. On success, keeps the final batch and tells the Raft core. The core then ends
- * the install, and receiver_queue_final_batch hands that batch to the disk thread. */
+/* Runs after the last chunk, when the disk thread has checked the received rows against the sender's counts and digest.
+ * If they match, keeps the final batch, which is not written yet, and tells the Raft core. The core then ends the
+ * install, and receiver_queue_final_batch hands that batch to the disk thread. */
 static void handle_finish_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;

@@ -185,9 +185,9 @@ static void scan_slots(struct node *node)
     purge->scanned_ms = node->now_ms;
     purge->has_new_scan = true;
 
-    /* purge_due_read, below, reads a slot's deletes only after purge_request_reread has announced a change. A missed
-     * announcement must not prevent a purge. So announce one for a few slots in each scan, such that every slot has its
-     * turn within NODE_PURGE_REREAD_SCANS scans. */
+    /* purge_due_read, below, reads a slot's deletes only if purge_request_reread has marked the slot as changed. If a
+     * change ever went unmarked, its deletes might never be purged. As a safety net, mark a few slots in each scan, so
+     * that every slot is read within NODE_PURGE_REREAD_SCANS scans. */
     for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
         purge_request_reread(&node->groups[purge->next_slot_to_reread]);
         purge->next_slot_to_reread = (purge->next_slot_to_reread + 1) % node->groups_count;
@@ -409,8 +409,8 @@ static void rewrite_failed(struct node *node, struct pass *pass)
     }
 }
 
-/* Called on the node's event loop when the background thread has rewritten tables. Chooses the next state of the
- * pass. */
+/* Called on the node's event loop when the background thread has rewritten tables. Chooses the next state of the pass.
+ * pass->tables_kept_by is a text that says why old tables with deleted bytes still exist, or NULL if none is left. */
 static void rewrite_done(struct node_background_job *job)
 {
     struct node *node = job->node;

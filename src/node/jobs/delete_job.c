@@ -511,12 +511,12 @@ static void propose_forgets(struct group *group, const struct task *task)
         /* The command records who has asked for the job. */
         command.forget.origin = task->stored_job.origin;
 
-        /* A *consumer* is a client that follows the channels whose names have a given prefix, and must confirm their
-         * deletes. Without the channel's name, every consumer would have to confirm. So the command keeps two facts
-         * that rule some consumers out:
-         *   - token_prefix: how the name began, such as "eu-" if the operator's access token is limited to "eu-...".
-         *     It is left out if it would reveal the whole name.
-         *   - foreign_consumers: the consumers that follow none of the job's channels. */
+        /* A *consumer* is a client that must confirm the deletes in all channels whose names have a given prefix. Once
+         * FORGET has removed a channel's name, the name can no longer tell which consumers to wait for. To avoid
+         * waiting for all of them, the command saves two hints:
+         * - token_prefix: how the name began, such as "eu-" if the operator's access token is limited to "eu-...". It
+         *   is left out if it would reveal the whole name.
+         * - foreign_consumers: the consumers whose prefixes match none of the job's channels. */
         if (command_may_keep_prefix(command.forget.channel, task->stored_job.selection.token_prefix))
             command.forget.token_prefix = task->stored_job.selection.token_prefix;
         command.forget.foreign_consumers = task->stored_job.selection.foreign_consumers;
@@ -827,8 +827,9 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
 }
 
 /* Starts the slot's next background task: the listing of its jobs if that is needed, or else a step of one job.
- * Returns whether this slot keeps the node's one task for itself: it has started the task, or is briefly waiting to
- * start it. On false, the caller offers the task to the next slot. */
+ *
+ * The node runs only one task at a time, so the caller tries the slots in turn. Returns true if the caller must stop at
+ * this slot, because the slot has started a task or is briefly waiting to start one. */
 static bool start_next_task(struct group *group, struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);

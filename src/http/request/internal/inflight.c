@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Enforces `http.max_inflight_bytes` (inflight.h) with two atomic sums: one for the server, and one for each client
- * address. Operators and requests without a valid token each have a further budget, with a sum of its own.
+/* Limits the memory that HTTP requests and replies use together to `http.max_inflight_bytes` (inflight.h). One atomic
+ * sum counts the bytes of the whole server, and each client address has another. There are two further budgets: one for
+ * operators, and one for requests without a valid token.
  *
  * The size of a piece of a streamed reply is known only when it is written, so it is counted without a check. An
  * address can thus exceed its share. That excess does not count against the other addresses.
