@@ -84,8 +84,9 @@ static void check_roles(const struct raft *raft)
         assert(raft->leader == 0);
     }
 
-    /* Only a leader transfers the leadership, and only a leader has reads that wait for its current (running) or next
-     * (gathering) round of heartbeats. The other nodes forward their reads to the leader. */
+    /* Only a leader transfers the leadership or queues reads. A queued read waits until the current (running) or the
+     * next (gathering) round of heartbeats confirms that the node still leads. The other nodes forward their reads
+     * to the leader. */
     if (!is_leader) {
         assert(raft->transfer_to == 0);
         assert(raft->reads.running_count == 0 && raft->reads.gathering_count == 0);

@@ -526,8 +526,8 @@ static void on_leader_transferred(struct request *req)
     reply_json_take(req, 200, JTREE_OBJECT({"slot", jtree_u64(req->slot)}, {"leader", jtree_u64(req->call.leader)}));
 }
 
-/* POST /v1/admin/slots/{slot}:transfer-leader: hands the slot's leadership to the node `to`. Without `to`, the node
- * chooses the new leader. */
+/* POST /v1/admin/slots/{slot}:transfer-leader: hands the slot's leadership to the node `to`. Without `to`, the
+ * current leader chooses its successor. */
 void transfer_leader_run(struct request *req)
 {
     struct why why = {.err = OK};

@@ -305,7 +305,7 @@ bool metrics_write_slots(struct request *req, const char *prefix)
         memset(&slots[i], 0, sizeof(slots[i]));
         slots[i].slot = i;
         bool exists = sums->may_read_disk ? node_get_slot(node, i, &slots[i]) : node_try_get_slot(node, i, &slots[i]);
-        if (!exists) /* only for a slot number that is out of range */
+        if (!exists)
             slots[i].replicas_count = 0;
         add_slot(req, &slots[i], sums);
 

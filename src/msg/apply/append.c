@@ -394,13 +394,13 @@ static enum err check_original(const struct entry *entry, const struct append_pl
                                const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
     struct msg_append_result *result = &plan->results[position];
-    if (plan->originals_found == NULL)
+    if (plan->originals_found == NULL) /* the entry has no imported message */
         return OK;
 
     const struct original_found *found = &plan->originals_found[position];
 
-    /* A message must not be earlier than the previous one. The exception is a message with an import position and no
-     * seq: its time is raised to last_ms when it is stored. */
+    /* A message must not be earlier than the previous one. But a message from another system (it has an import
+     * position and no seq) is not refused for that. Its time is raised to last_ms when it is stored. */
     bool may_be_raised = original->seq == 0 && original->import_position.count != 0;
     uint64_t earliest_ms = may_be_raised ? 0 : last_ms;
 
@@ -639,7 +639,7 @@ static void fail_atomic(uint32_t slot, const struct append_plan *plan)
  * applied, for example because the sender was unblocked in between. */
 static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
-    if (plan->originals_found == NULL)
+    if (plan->originals_found == NULL) /* no message is imported or withheld */
         return false;
 
     for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {

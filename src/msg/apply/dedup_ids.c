@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * In-memory sets of the ids of dedup rows, one for each generation. Few sends are retries. Without the sets, every send
- * would search each generation in all levels of the store; with them, most sends read nothing.
+ * Saves disk reads in the check whether a sent message is a retry. That check searches the store for a dedup row
+ * with the message's id, and rarely finds one. So this file keeps the ids of the dedup rows in memory, in one set
+ * for each generation. If an id is not in the set, the generation need not be searched.
  *
  * A set is a hash table of 32-bit fingerprints with linear probing. It is only useful if it has all ids of its
  * generation, so it is created with the generation's first row. A generation from before a restart or an install has no

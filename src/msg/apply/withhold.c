@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps erased text out of the Raft log. Before the leader proposes an append, it *withholds* the payload of a message
- * in two cases that its applied state decides:
+/* Keeps erased text from returning to the disk through the Raft log. A command that appends messages is written to
+ * the log before it is applied, so even the text of a refused message would reach the disk. The leader therefore
+ * first takes a message's payload out of the command (*withholds* it) in two cases:
  * - The sender is blocked, whatever else is wrong with the request.
- * - An import will skip the message (original_must_be_withheld).
+ * - An import will skip the message, for example because it was deleted here (original_must_be_withheld).
  *
  * The message keeps its place in the command, and gets its result when the command is applied, like any other. By then
  * the reason may be gone, for example because the block was lifted. append.c then refuses the whole command, and the
@@ -104,9 +105,9 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         messages[m].payload = stand_in_for(state, messages[m].payload);
         messages[m].topic = BYTES_NONE;
 
-        /* A skipped message may be a copy of an erased one, so keep its sender and its client_msg_no (the sender's own
-         * id) out of the log too. But an import also skips a message that the channel has edited since. That message is
-         * not erased, and applying the command needs both fields to recognize it as a duplicate. */
+        /* If an import repeats a message that was erased here, the sender and the client_msg_no (the sender's own
+         * id) must stay out of the log too. If the message was only edited here, keep both fields: the import
+         * compares them with the stored message to recognize the duplicate. */
         if (is_skipped && !found.result.edited)
             messages[m].from_uid = messages[m].client_msg_no = BYTES_NONE;
     }
@@ -119,8 +120,8 @@ bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot,
     if (reader == NULL && blocks_is_empty(blocks))
         return false;
 
-    /* The test for skipped messages needs the slot's state. If that cannot be read, state.reader stays NULL, and only
-     * the payloads of blocked senders are withheld. */
+    /* The slot's state is needed to predict which messages an import will skip. If that cannot be read, state.reader
+     * stays NULL, and only the payloads of blocked senders are withheld. */
     struct withholding state = {.blocks = blocks, .slot = slot_for_reading(slot), .arena = arena};
     if (reader != NULL && slot_read_state(reader->store, reader->snapshot, slot, &state.slot.state, NULL) == OK)
         state.reader = reader;

@@ -3,9 +3,9 @@
  * pieces, called chunks. The RocksDB snapshot (struct msg_source) and the filling of chunks are shared with the code
  * that copies a slot to another replica (an install).
  *
- * Sending a message does not write the row of its channel, so each channel row is first brought up to its last
- * message. All other rows are sent as they are stored. The hashes of the rows of a full backup must add up to the
- * slot's digest.
+ * A channel's row has the number and time of its last message, but is not rewritten for each new message. So the
+ * backup gets a copy of the row with the current values. All other rows are sent as they are stored. The hashes of
+ * the rows of a full backup must add up to the slot's digest.
  *
  * A differential backup has what has changed after the log index `since`; in a full backup, `since` is 0. It has all
  * channels, deleted ranges, edits and users, so it never depends on an older backup to know which messages and names
@@ -313,11 +313,13 @@ static struct changed_channel *find_changed(const struct msg_backup *backup, str
     return map_find(backup->by_name, name_key_of(name, &key_buffer));
 }
 
-/* For a differential backup: appends a channel to backup->changed_channels if it has messages newer than `since`, or
- * has deleted or edited messages of any age. Old deletes and edits count too, because the backup includes the dedup
- * rows of such messages (includes_dedup_row).
- * rows.row must be up to date with the channel's last message. last_index is the log index of that message, or that of
- * the channel row if no message was stored after the row. */
+/* For a differential backup: appends a channel to backup->changed_channels if a later section needs the channel. The
+ * section of messages needs the channels with messages newer than `since`. The section of dedup rows needs the
+ * channels with deletes or edits, however old. It always includes the dedup rows of deleted and edited messages, so
+ * that a retried send cannot bring back the removed text after a restore.
+ *
+ * rows.row is the channel's row, with its current last_seq. last_index is the log index at which the row or the
+ * channel's last message was written, whichever is later. */
 static enum err list_channel_if_changed(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index,
                                         struct why *why)
 {
@@ -336,8 +338,9 @@ static enum err list_channel_if_changed(struct msg_backup *backup, struct channe
     if (!has_new_messages && rows.row->deleted_count == 0 && rows.row->edited_count == 0)
         return OK;
 
-    /* A channel with deletes may be half forgotten: it still exists, but some of its old delete records have been
-     * rewritten without its name. The backup must include these records (includes_record). */
+    /* Forgetting a channel can take several commands. So this channel may still exist while some of its old delete
+     * records have already lost its name. An older backup has these records with the name. Note the channel, so that
+     * includes_record puts the nameless versions into this backup. */
     if (rows.row->deleted_count > 0)
         note_maybe_forgotten(backup, rows.row->number);
 
@@ -553,8 +556,9 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
     struct backup_row row;
     bool is_included = true;
 
-    /* Decode the row only if needed. A channel row must be brought up to its last message (add_channel). A differential
-     * backup also picks among the delete records and dedup rows, and notes the deletes and edits for later sections. */
+    /* Most rows are copied without decoding. A channel row is decoded, because add_channel must update it with the
+     * channel's last message. A differential backup also decodes delete records and dedup rows, to decide which to
+     * leave out. For that decision about dedup rows, it first notes which messages are deleted or edited. */
     bool is_needed_for_differential = backup->since != 0 && section != SECTION_USERS;
     if (section == SECTION_CHANNELS || is_needed_for_differential) {
         row.raw = raw;

@@ -202,11 +202,12 @@ static struct undone_channel *find_or_add_channel(struct msg_merge *merge, const
     return channel;
 }
 
-/* Adds a record to the undone ones, and counts its messages in the undo's entry for its channel. */
+/* Notes that the delete in `record` is to be taken back, and adds its number of messages to the total of its
+ * channel. Does nothing if the record is already noted, because an undo may search the delete log several times. */
 static void mark_undone(struct msg_merge *merge, const struct row_delete_record *record)
 {
     struct undo *undo = merge->undo;
-    if (ranges_has(&undo->undone_indexes, record->log_index)) /* an earlier survey has found it */
+    if (ranges_has(&undo->undone_indexes, record->log_index))
         return;
     ranges_add(&undo->undone_indexes, record->log_index, record->log_index);
     undo->first_undone_index = MIN(undo->first_undone_index, record->log_index);

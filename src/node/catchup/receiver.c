@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Receives an install: replaces this replica's rows by those that the leader sends (sender.c). The phases are:
+/* Receives a copy of a slot's data from the leader (sender.c), and replaces this replica's data with it. This is
+ * called an *install*. A replica needs an install if its data is wrong, or if it cannot catch up from the Raft log.
+ * The phases are:
  *
  *   begin    The Raft core has accepted the leader's offer of an install. The slot's pending calls are ended, and
  *            entries that wait to be applied are dropped. The next batch writes the install marker; for a full install
@@ -650,6 +652,8 @@ static void handle_finish_result(struct group *group, struct sink_op *op)
 static void handle_op_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
+
+    /* SINK_REMOVE removes this node's replica of the slot. It belongs to no install, so has no session to check. */
     if (op->kind == SINK_REMOVE) {
         receiver->pending_ops--;
         op->on_removed(group, op->err, op->why.text);

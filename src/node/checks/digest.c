@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares the digests of a slot's replicas while they serve. Each entry that is applied updates the digest
- * of all rows, so two replicas that are equal at one log index have the same digest there. Only digests of
- * the same index can be compared.
+/* Detects replicas whose data differs from that of the others, and has them repaired. Each replica keeps a hash of
+ * all its rows, the *digest*. Each log entry that is applied updates the digest, so two replicas that are equal at
+ * one log index have the same digest there. Only digests of the same index can be compared.
  *
  * Once a second the leader sends its newest state (index and digest) to the others, as a *question*. This begins a
  * *round*. Under load, replicas apply entries in different batches, and rarely stop at the same index. So each replica
@@ -527,15 +527,16 @@ static struct hash128 inverse_of(struct hash128 digest)
 /* If a member's answer says "I am quarantined", orders a full install for the member and returns true. A member says
  * that by sending the leader's digest back with all bits inverted.
  *
- * The member is known to be wrong, so no majority has to confirm that. Waiting for one could block the repair for
- * ever, if other members have left since the quarantine began. */
+ * The member is known to be wrong, so no majority has to confirm that. Waiting for a majority could block the repair
+ * for ever, if other members have left since the quarantine began. */
 static bool repair_if_quarantined(struct group *group, struct member_record *record, const struct wire_digest *received)
 {
     const struct row_applied *leader_state = &comparison_of(group)->leader_state;
     if (!hash128_is_equal(received->digest, inverse_of(leader_state->digest)))
         return false;
 
-    /* has_answered stays false, because the inverted digest must not count in the search for a majority. */
+    /* Record the answer, but do not set record->has_answered. That flag would make the inverted digest count in the
+     * search for a majority, as if it were the member's real digest. */
     STAT_ADD(group->node, digests_different_total, 1);
     record->index = received->index;
     record->silent_rounds = 0;

@@ -530,9 +530,12 @@ static void propose_forgets(struct group *group, const struct task *task)
     }
 }
 
-/* The second half of a step that forgets channels, on the loop. task->plan is a list of FORGET commands, of which
- * find_channels_run has chosen a part for this step. Proposes that part. The sweep advances to further channels only
- * when the plan is used up. If a whole sweep has found nothing to forget, the job enters its next state. */
+/* Proposes the FORGET commands that a background thread (find_channels_run) has prepared for empty channels. Runs on
+ * the loop.
+ *
+ * task->plan lists the commands. A long list takes several steps, and this step proposes the commands before
+ * plan->step_end. The sweep goes on to further channels only when the list is used up. If a whole sweep has found
+ * nothing to forget, the job enters its next state. */
 static void find_channels_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -544,8 +547,8 @@ static void find_channels_done(struct group *group, struct task *task)
     propose_forgets(group, task);
     job->sweep.has_found |= forgets->count > 0;
 
-    /* Note whether a legal hold has kept this sweep from forgetting an empty channel. If so in the final sweep, the
-     * job ends as held. job->sweep is zeroed when a sweep ends, so job->held keeps a copy. */
+    /* The job's END command must say whether a legal hold has kept the last sweep from forgetting an empty channel.
+     * job->sweep is already zeroed by then, so copy the flag to job->held. */
     job->sweep.held.has_empty_channel |= forgets->has_held;
     job->held.has_empty_channel = job->sweep.held.has_empty_channel;
     job->damage_retry_ms = 0; /* the step has met no damaged row */

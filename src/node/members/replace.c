@@ -141,7 +141,8 @@ static enum err plan_replacement(const struct node *node, const struct members_r
     if (count_recent_replacements(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
 
-    /* Slots can move to the new member only if they have leaders. Also, nodes are normally replaced one at a time. */
+    /* Slots can move to the new member only if they have leaders. The replacement of another node may also have to
+     * finish first. */
     enum err err = check_leaders(node, why);
     if (err != OK)
         return err;
@@ -228,9 +229,9 @@ bool replace_handle_probe(struct node *node, uint64_t probe_number, const struct
         probe_check(node, row->name, row->address, found, /* why */ NULL) != OK)
         return true;
 
-    /* If the table has no incarnation for the member, being blank proves no loss: the member may be starting for the
-     * first time. Replace it only if this node has refused it for connecting with another data directory than
-     * before. */
+    /* If the table has not recorded the member's incarnation yet, the comparison above proves nothing: the member
+     * may be blank because it is starting for the first time. Then require other evidence of a lost disk: this node
+     * must have refused the member for having another incarnation than in its previous connection. */
     if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
         return true;
 
@@ -320,8 +321,8 @@ void replace_alarm_if_replacing(struct node *node)
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
 
-    /* Raise the alarm only while this node is being added to the cluster. A node that has returned with its old data is
-     * not being added. */
+    /* Raise the alarm only while this node is being added to the cluster. Otherwise a reversed replacement would
+     * raise it too: the old member is back with its data, and also sees a leaving member with its name. */
     if (self == NULL || self->state == MEMBERS_LEAVING || !operation_is_adding(table, self->id))
         return;
 

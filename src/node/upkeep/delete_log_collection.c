@@ -381,9 +381,9 @@ static bool check_read(struct group *group, enum err err, const char *text)
     return err == OK;
 }
 
-/* Computes the new floors in the four steps that the top of this file describes. `force` is an operator's force_floor:
- * it raises both floors to this node's applied index, however young the records are. Returns false if the store cannot
- * be read. */
+/* Computes the new floors in the four steps that the top of this file describes. With `force`, an operator asks to
+ * remove even young records, up to this node's applied index. Then only a job whose purge is not proven yet is kept.
+ * Returns false if the store cannot be read. */
 static bool make_plan(struct group *group, bool force, struct collection_plan *ret)
 {
     struct node *node = group->node;
@@ -548,7 +548,8 @@ void delete_log_each_second(struct group *group)
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
     if (group->role != RAFT_LEADER) {
-        upkeep->delete_log.blocked_by = NULL; /* only the leader reports the removal as late */
+        /* blocked_by tells the metrics why old records are not removed yet. Only the leader reports that. */
+        upkeep->delete_log.blocked_by = NULL;
         return;
     }
 
@@ -576,8 +577,10 @@ void delete_log_each_second(struct group *group)
     if (propose_floors(group, &plan, /* is_by_operator */ false, &pos) != OK)
         return; /* the next check retries */
 
+    /* One plan scans a limited number of records. If more may be left, do not wait for a whole interval. Otherwise new
+     * records could arrive faster than old ones are removed. */
     if (plan.has_hit_scan_limit)
-        delete_log_check_soon(group); /* or else new records could arrive faster than old ones go */
+        delete_log_check_soon(group);
 }
 
 void delete_log_collect(struct group *group, struct node_call *call)
