@@ -408,7 +408,8 @@ static enum err try_servers(struct client *client, const struct client_request *
         if (attempt.is_too_large)
             return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
 
-        /* A 503 covers only the last copy of a write. An earlier copy, whose reply was lost, may have been applied. */
+        /* This server was sent the write more than once, because a reply was lost. Its 503 says only that the last send
+         * had no effect. An earlier send may have been applied, so the outcome is unknown. */
         if (code == CURLE_OK && attempt.sends_count > 1 && request->method != CLIENT_GET)
             code = treat_503_as_lost_reply(client, reply);
 

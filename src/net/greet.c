@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides whether to accept a handshake. Both sides check each other's HELLO by the same rules, the accepting side
- * first. The reason for a refusal is sent to the other side, so both logs have it.
+/* Decides whether to accept a new connection between two nodes. Both sides check each other's HELLO by the same rules,
+ * the accepting side first. The reason for a refusal is sent to the other side, so both logs have it.
  *
  * First, both nodes must belong to the same cluster, or one of them to no cluster yet (wire/identity.h). A node
  * without a cluster has only provisional ids, for itself and for the others, so both sides then use names instead.
@@ -446,8 +446,9 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* For an incoming connection, tell the owner of this module which cluster has called, so that a blank node does not
-     * create a second one. Do that before returning an error: the owner must also learn of an incompatible relative. */
+    /* Report the cluster of a node that has connected to this one. If this node is blank, it thus learns that a cluster
+     * exists, and does not create its own. Call report_caller even if the check has failed: a restore may rename the
+     * nodes, and a caller from before or after that restore must be noticed although it uses the wrong name. */
     err = check_compatible(net, hello, expected, why);
     if (expected == NULL)
         report_caller(net, hello, /* is_compatible */ err == OK);

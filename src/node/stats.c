@@ -218,7 +218,7 @@ static void update_view(struct group *group, struct node_slot *view)
     view->log_count = status.last.index - group->base.index;
     view->log_bytes = group_log_bytes(group);
 
-    view->amnesia = status.amnesia && view->holds; /* amnesia never ends on a node without a replica, so hide it */
+    view->amnesia = status.amnesia && view->holds; /* meaningless on a node without a replica */
     view->state = group->state;
     view->leaving = replica_is_leaving(group);
     view->installing = status.installing && group->state != REPLICA_REMOVED;

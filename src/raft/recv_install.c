@@ -219,11 +219,11 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
     if (raft->role != RAFT_FOLLOWER || raft->leader == 0)
         return; /* the next leader will offer an install again */
 
-    /* Tell the leader the result. out_reply cannot build this reply, because the packet with the offer is gone. */
+    /* Tell the leader the result. */
     struct raft_packet *reply = out_packet(raft, RAFT_INSTALL_REPLY, raft->leader);
     reply->install.session = session;
-    reply->to_boot = raft->leader_boot; /* the leader's start counter, which every reply repeats */
-    reply->flags |= out_unfit_flags(raft);
+    reply->to_boot = raft->leader_boot;    /* the leader's start counter, which every reply repeats */
+    reply->flags |= out_unfit_flags(raft); /* tells the leader if this node cannot vote or lead */
 
     if (!ok) {
         /* This attempt has failed (REFUSED), and the node still needs an install (INSTALLING). */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that read the delete log: the state of one delete on each replica, its certificate, and lists of delete
- * records as JSON or CSV.
+/* The HTTP routes with which a client audits deletes. They report how far each replica has got with one delete, return
+ * the certificate of a delete, and list past deletes as JSON or CSV.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
  * log, and a replica is a node's copy of the slot. The delete log has a record of each delete; a slot's floor is the
@@ -539,14 +539,14 @@ static void finish_list(struct request *req)
     slot_scan_reply(req, &state->scan, &next);
 }
 
-/* Reads the parameters that do not choose channels or slots. */
+/* Parses the URL parameters of a request that lists deletes, except those that select channels or slots. */
 static enum err read_filters(struct request *req, struct list_state *state, struct why *why)
 {
     struct msg_deletes_query *query = &state->query;
 
     /* The server also writes delete records when messages expire or are edited. `include_automatic` says whether to
-     * list these. Its default is false, unless the client filters by operator or reason. Otherwise operator=retention,
-     * which selects the records of expired messages, would find nothing. */
+     * list these. By default they are hidden. But a filter by operator or reason shows them by default, because a
+     * client that asks for operator=retention wants exactly the records of expired messages. */
     bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
     enum err err = slot_scan_parse(req, &state->scan, why); /* `limit` and `consistency` */
     if (err == OK)

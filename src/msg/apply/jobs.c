@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Applies DELETE_JOB, the command that begins, ends or cancels a job that deletes the messages of a selection.
+ * Keeps the state of delete jobs. A job deletes many messages in steps, for example all messages of one user. This file
+ * applies DELETE_JOB, the command in the Raft log that begins, ends or cancels a job.
  *
  * A job covers the messages of the log entries before its BEGIN. The leader proposes ordinary deletes for them, and
  * then END. END removes the job's users from the index of users (users.c), and their names from the job's own row,
@@ -79,6 +80,7 @@ static bool add_found(void *arg, const struct job_entry *entry)
     struct search *search = arg;
     struct job_rows *found = &search->found;
 
+    /* The index is sorted by entry->number, so all later entries are out of range too. */
     if (entry->number > search->max_sort_key)
         return false;
 
@@ -375,9 +377,8 @@ static enum err record_selected_channels(struct job_source source, struct row_de
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
 
-    /* Every slot runs the job, but a channel id belongs to only one of them. In the other slots the job selects
-     * nothing, so their rows need no list of channels. Nor do they need foreign_consumers, which lists the readers of
-     * the change feed that do not follow the job's channels. */
+    /* Every slot runs the job, but this job's channel id belongs to another slot. So the job selects nothing here.
+     * foreign_consumers, the list of change feed readers that the job does not concern, is then not needed either. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;

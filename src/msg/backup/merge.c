@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds a slot of a restored store from its sources, which come one after the other, the newest first.
+/* Restores one slot (a shard of the channels) by merging several backups or data directories, the "sources", into a new
+ * store. The sources are read one after the other, the newest first.
  *
  * The first source is the "decider": it says what exists. All its rows are copied, except those about the nodes of
  * the old cluster. Each later source supplies only rows that exist according to the decider, but that the decider
  * lacks: messages in exactly that version, and the rows that a differential backup leaves out. So a deleted message
  * or a replaced text never reaches a file.
  *
- * Rows are copied as they are, with their running totals, so the order of the sources does not matter for them.
- * channels.c then checks each channel. Memory grows with the channels, deleted ranges and edits of the slot, but not
- * with the messages.
+ * Rows are copied unchanged, and channels.c then checks each channel. Memory grows with the channels, deleted ranges
+ * and edits of the slot, but not with the messages.
  *
  * Terms: A source is a backup or a data directory. Its catalog is the rows before its messages, which say what exists.
  * A differential backup leaves out old rows: those that last changed at or before its log index `since`. The digest is
@@ -107,8 +107,8 @@ static void put_row(struct msg_merge *merge, const struct backup_row *row)
     if (decoded->family == STORE_DELETE_LOG) {
         store_put_delete_record(merge->batch, decoded->slot, &decoded->record); /* also writes its index rows */
         merge->state.delete_records++;
-        /* A record at or below the floor has normally expired. But that of a delete which a client has requested can be
-         * kept longer, and kept_count is the number of such records. */
+        /* The records of deletes that clients have requested may be kept after the floor has passed them. Count these
+         * records in kept_count. */
         merge->state.floor.kept_count += decoded->number <= merge->state.floor.index;
     } else if (decoded->family == STORE_USERS && decoded->kind == STORE_USERS_JOB) {
         store_put_delete_job(merge->batch, decoded->slot, /* old */ NULL,
@@ -256,9 +256,9 @@ static enum err copy_decider_row(struct msg_merge *merge, const struct backup_ro
 
 /* ---- the rows that a differential backup leaves out (read.c) ------------------------------------------ */
 
-/* Copies a dedup row from an older source, if a differential backup has left it out. Such a backup leaves out the old
- * dedup rows of messages that were neither deleted nor edited. "Old" means up to the log index merge->complete_after:
- * the newer sources cover what came later. */
+/* Copies a dedup row from an older source, if the newer sources have left the row out because they are differential
+ * backups. That is so if the row was written at or before the log index merge->complete_after, and its message was
+ * neither deleted nor edited. */
 static enum err copy_dedup_row_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
@@ -269,9 +269,9 @@ static enum err copy_dedup_row_if_needed(struct msg_merge *merge, const struct b
     if (decoded->dedup.log_index > merge->complete_after || !is_unchanged)
         return OK;
 
-    /* The digest must count the row only once. So if a source that was read before has supplied old dedup rows too,
-     * check whether this one is in the new store already. */
-    enum err err = ERR_NOT_FOUND; /* otherwise it cannot be there */
+    /* Two sources may have the same row, but the digest must count it only once. So skip the row if the new store
+     * already has it. The lookup is needed only if a previous source has supplied old dedup rows. */
+    enum err err = ERR_NOT_FOUND;
     if (merge->may_repeat_dedup_rows)
         err = store_get_dedup(merge->options.store, /* snapshot */ NULL, decoded->slot, decoded->number,
                               decoded->channel, decoded->dedup_id, &stored);
@@ -478,7 +478,7 @@ struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
     store_value_init(&merge->value);
     arena_init(&merge->arena);
 
-    merge->state.generations_count = 1; /* only generation 0, unless the slot has STORE_SLOT_GENERATIONS */
+    merge->state.generations_count = 1; /* the default, if the decider has no stored list of generations */
     if (options->undo != NULL)
         merge->undo = undo_new(options->undo, options->slot);
     return merge;

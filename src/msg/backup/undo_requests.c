@@ -164,9 +164,9 @@ const struct claim *undo_find_other_delete(const struct later_records *later, ui
     return ret;
 }
 
-/* Builds the map by which undo_read_later_records finds the channel of a record: channel number -> struct
- * undone_channel. It has only the channels that have undone deletes and exist in the current source. Also fills in
- * their names where these are unknown. The caller frees the map. */
+/* Each delete record has the number of its channel. Returns a map from that number to the struct undone_channel,
+ * for the channels that have undone deletes and exist in the source that is being read. Also fills in missing channel
+ * names. The caller frees the map. */
 static struct map *map_source_channels(struct msg_merge *merge)
 {
     struct map *ret = map_new();
@@ -176,7 +176,7 @@ static struct map *map_source_channels(struct msg_merge *merge)
         if (channel == NULL)
             continue;
 
-        /* The name of a forgotten channel is unknown until an older source, like this one, supplies it. */
+        /* If the channel was forgotten, the newer sources lack its name. This source still has the name. */
         if (channel->name.id.len == 0)
             channel->name = (struct channel){in_source->name.type, arena_copy(&merge->undo->arena, in_source->name.id)};
 
@@ -332,9 +332,9 @@ static enum err append_other_jobs(struct msg_merge *merge, struct job_range rang
     return merge_check_read(merge, err, why);
 }
 
-/* Fills undo->other_jobs with the jobs that may keep a message from returning. These are the unfinished jobs (running,
- * or stopped by a legal hold), and those that have changed since the first undone delete. Jobs that are themselves
- * undone are left out. */
+/* Fills undo->other_jobs with the jobs that are not being undone, and may also have asked to delete the messages that
+ * the undo would bring back. These are the jobs that had not ended by the first undone delete: they have ended since,
+ * are stopped by a legal hold, or still run. */
 static enum err load_other_jobs(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;

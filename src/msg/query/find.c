@@ -20,7 +20,7 @@
 
 #include "msg/query/view.h"
 
-/* Reads the message row of seq. The view needs only its channel row (view_open_row).
+/* Reads the message row of seq. The view's bounds need not be loaded.
  * Errors: ERR_SEQ_NOT_FOUND  seq is 0 or was skipped, or the channel does not exist
  *         ERR_SEQ_DELETED    *ret_deleted_range is the deleted range that contains seq
  *         ERR_NOT_FOUND      seq has no row and is not deleted: it is above the last seq, or its row is lost */

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides when a slot must be purged.
+/* Decides when this node must purge a slot. A delete hides messages at once, but their bytes stay in the files until a
+ * purge removes them.
  *
- * A slot has something to purge if its delete log or its purge marker has a higher log index than the one up to
- * which the slot is purged. The marker (store_put_purge_marker) records bytes that belong to no delete, such as a
- * payload that was logged but never stored. A routine pass is due after half of the option erasure.deadline, or at once
- * if the disk is nearly full. An urgent pass is due as soon as an erasure is applied.
+ * A slot needs a purge if it has a delete or a *purge marker* above its purged index. A purge marker is a row that
+ * requests a purge of bytes that belong to no delete, such as a payload that was logged but never stored. A routine
+ * pass is due after half of the option erasure.deadline, or at once if the disk is nearly full. An urgent pass is due
+ * as soon as an erasure is applied.
  *
- * All of this is derived from the store, so a restart or an install cannot lose a due purge. Clients' reads have no
- * effect on it.
+ * The need for a purge is derived from stored rows, so a restart or an install cannot make the node forget it.
  *
  * Terms:
  *   slot          a shard of the channels, with its own Raft log and leader. struct group is this node's state for
@@ -79,12 +79,12 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     due->has_read_deletes = true;
     due->is_urgent = state.erase > slot->purged.erasures_through; /* state.erase: the log index of the latest erasure */
 
-    /* The deadline counts from the oldest unpurged delete. Each purge_due_add below offers a time for that delete, and
-     * `due` keeps the earliest.
+    /* The deadline counts from the oldest unpurged delete. purge_due_add notes that a purge is needed, and keeps the
+     * earliest of the times that it is given.
      *
-     * A busy slot can remove the record of a delete, and with it the time, before the delete is purged. So while all
-     * records exist, remember the earliest time that an unpurged delete can have (deletes_not_before_ms). Once records
-     * are missing, offer the remembered time for them. */
+     * The time of a delete is in its record, but a busy slot may remove the record before the purge. So while no record
+     * is missing, save a lower bound for the times of all unpurged deletes (deletes_not_before_ms). Once records are
+     * missing, count the deadline from that bound. */
     bool has_all_records = state.floor <= purged_index;
     if (has_all_records && first.count > 0)
         due->deletes_not_before_ms = MAX(first.oldest_ms, 1); /* 0 would mean that no time is saved */
@@ -95,9 +95,9 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     else
         due->has_unknown_age = true; /* no time is saved, as after a restart: the age is unknown */
 
-    /* Offer the time of the oldest record that still exists. Even without a record, a pass is needed if the purged
-     * index is below removed records, or below an erasure that found no message and so left no record. Offer the
-     * current time then. */
+    /* Normally the oldest remaining record gives the time. In two cases a purge is needed although there is no record:
+     * an erasure has found no message and so written no record, or the records were removed. Use the current time
+     * then. */
     if (first.count > 0)
         purge_due_add(node, due, first.oldest_ms);
     else if (state.erase > purged_index || !has_all_records)
@@ -176,9 +176,9 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     }
     slot->install_wait.blocked_by = NULL; /* the purge waits for no install */
 
-    /* Skip the reads if they can bring no news. The delete log is unchanged while has_read_deletes is set, because each
-     * new delete clears the flag. Any applied entry can write a new marker, but that matters only if nothing older is
-     * already waiting for a purge. */
+    /* Read only what may have changed. Each new delete clears has_read_deletes, so that the delete log is read again.
+     * The marker may change with any applied entry. But if the slot already waits for a purge, a newer marker would
+     * not make the purge due any sooner. */
     bool may_have_new_marker = due->oldest_unpurged_ms == 0 && due->marker_read_index != group->applied;
     if (due->has_read_deletes && !may_have_new_marker)
         return OK;
@@ -256,7 +256,8 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
                       slot->install_wait.blocked_by);
     }
 
-    /* The rows of a dropped replica become due NODE_PURGE_DROPPED_MS after the drop. Count the deadline from then. */
+    /* The purge of a dropped replica is put off for NODE_PURGE_DROPPED_MS, so that one pass can cover many slots. This
+     * planned wait does not count towards the deadline. */
     if (slot->purged.state == PURGED_DROPPED) {
         uint64_t late_from_ms = slot->purged.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - late_from_ms), blocked_by);

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Wakes readers that wait for a slot that this node does not follow: it cannot read the slot, or its replica has no
- * leader. The node subscribes to the slot at its leader, which then sends NOTIFICATION frames with the hashes of the
- * channels that each applied entry changes.
+/* Wakes clients that wait on this node for changes that only other nodes can see.
+ *
+ * Normally a node sees the changes of a slot in its own replica. It then *follows* the slot: the replica is readable,
+ * and gets new entries from a leader. A node that does not follow a slot subscribes at the slot's leader, which then
+ * sends NOTIFICATION frames with the hashes of the channels that each applied entry changes.
  *
  * A subscription names the last log index that the subscriber has heard of, and is repeated every second. The
  * subscriber accepts only notifications that continue from this index. So after a lost frame, a restart, a new
@@ -254,8 +256,8 @@ static void receive_notification(struct node *node, node_id from, const struct w
         if (notification->changes[i].index > heard_before)
             add_change(subscription, notification->changes[i]);
 
-    /* The sender lists no changes if they are too many, or if it no longer knows them. The ring is then complete
-     * only after this notification, so all readers of the slot will be woken. */
+    /* The sender omits the list of changes if it is too long or no longer known. Any channel may then have changed.
+     * Record that the ring lacks changes up to `through`, so that all readers of the slot are woken. */
     if (!notification->is_listed)
         subscription->complete_after = notification->through;
     subscription->heard_index = notification->through;
@@ -374,9 +376,9 @@ static void notify_subscriber(struct node *node, struct subscriber *subscriber)
             slots[notification.slots_count++] = notification_after(group, subscribed->notified_index);
             subscribed->notified_index = group->applied;
         } else if (!subscribed->is_answer_attempted && follows(group)) {
-            /* Nothing has changed, but each renewal of the subscription needs one answer, or the subscriber would turn
-             * to another replica. So send an empty range. A node that does not follow the slot stays silent on
-             * purpose. */
+            /* Nothing has changed. But the subscriber repeats its subscription every second, and turns to another
+             * replica if it gets no answer. So answer once, with an empty list of changes. If this node does not follow
+             * the slot, it would miss changes, so it stays silent and lets the subscriber turn elsewhere. */
             slots[notification.slots_count++] = (struct wire_slot_notification){.slot = subscribed->slot,
                                                                                 .after = subscribed->notified_index,
                                                                                 .through = subscribed->notified_index,

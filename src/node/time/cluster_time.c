@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes the cluster time: the *boot clock* (time since the machine started, which never jumps) plus an offset. The
- * members exchange their wall clocks once a second.
+/* Computes the cluster time, a wall-clock time on which a majority of the nodes agrees, so that one wrong clock cannot
+ * make messages expire early. It is kept as the *boot clock* (time since the machine started, which never jumps) plus
+ * an offset. The members exchange their wall clocks once a second.
  *
  * 1. The time follows the median of the clocks while a majority of the members agrees with that median. A node that
  *    has seen no such majority since its start proposes nothing.
@@ -239,8 +240,9 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     return is_confirmed;
 }
 
-/* Sets or releases the brake, and advances the trusted time (rule 4). Call it only while a majority confirms the
- * time. */
+/* Stops all expiry (sets the brake) while the time is far ahead of the trusted time, because wrong clocks would
+ * otherwise delete messages early (rule 4). poll->trusted_ms is the highest trusted time of this node and the members
+ * that have replied. Call it only while a majority confirms the time. */
 static void update_brake(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
@@ -261,7 +263,7 @@ static void update_brake(struct node *node, const struct poll *poll)
         alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
     }
 
-    /* The trusted time follows the current time. While the brake is set, it stays at the latest one in the poll. */
+    /* After a jump, keep the trusted time from before the jump. Otherwise the next call would release the brake. */
     time->is_braked = has_jumped;
     time->trusted_ms = has_jumped ? poll->trusted_ms : now_ms;
 }

@@ -147,11 +147,11 @@ static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; make_plan reports the error */
 }
 
-/* Makes sure that a new leader can find the first record of the delete log without holding up the loop. Returns true if
- * it can. Otherwise another thread is at work, and the caller must try again later.
+/* Has a background thread find where the delete log begins (its front), once each time this node becomes the slot's
+ * leader. Returns true when front->index can be used, and false if the caller must try again later.
  *
- * Removed records leave tombstones in RocksDB, and stepping over many of them is slow. So a background thread finds the
- * front once in each Raft term, and later searches begin there. */
+ * Removed records leave tombstones in RocksDB. A read from index 0 would have to step over all of them, which can take
+ * too long for the event loop. So the loop's reads begin after front->index. */
 static bool prepare_front(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
@@ -166,9 +166,9 @@ static bool prepare_front(struct group *group)
     struct msg_slot_state state;
     enum err err = msg_get_slot_state(group->node->msg, group->slot, &state, NULL);
 
-    /* The search only looks for records at or below the floor. If the counts show that there are none, skip it, and use
-     * the index 0, which is always a valid front. Do the same after a read error, which make_plan will meet again and
-     * report. */
+    /* The front serves to find the records that remain at or below the floor. If all records are above the floor, no
+     * search is needed. Use the index 0 then, which is always safe because it skips nothing. Do the same after a read
+     * error, which make_plan will meet again and report. */
     if (err != OK || state.delete_log_count == state.above_floor_count) {
         front->term = group->term;
         front->index = 0;
@@ -345,9 +345,9 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
     return err;
 }
 
-/* Step 4: keeps the jobs that another slot may await, by lowering the plan's floor of requested deletes to below the
- * first of them. This node learns what other slots await from a *poll*, which asks all slots (job_poll.c). A job stays
- * until a poll has shown that no slot awaits it. */
+/* Step 4: a delete job runs in every slot, and its certificate needs the job's row from each of them. So this slot must
+ * keep an old job until a *poll* of all slots (job_poll.c) has shown that none still needs it. Lowers the plan's floor
+ * of requested deletes to just below the first job that must stay. */
 static enum err keep_for_other_slots(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
 {
     raft_index current_floor = plan->requested_floor_before, planned_floor = plan->requested_floor_after;
@@ -499,11 +499,11 @@ static enum err propose_floors(struct group *group, const struct collection_plan
     return OK;
 }
 
-/* The prefetch for make_plan: makes the reads of steps 1 and 3 and discards the results, so that make_plan finds the
- * rows in the cache. `front` is the front as far as it is known, or 0.
+/* Loads the rows that make_plan will read into the cache, so that the loop need not wait for the disk. To do so, it
+ * makes the same reads and discards the results. The delete log is known to have no record up to the index `front`.
  *
- * It may run on another thread, and so cannot use the group's state. It passes UINT64_MAX (no limit) for make_plan's
- * upper limits; reading too much is harmless. */
+ * make_plan limits its reads by values from struct group, which this function cannot use, because it may run on another
+ * thread. So it passes UINT64_MAX (no limit). Reading too much is harmless. */
 static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
 {
     struct msg_slot_state state;
@@ -514,8 +514,8 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
         find_old_before(node, slot, front, retention_cutoff_ms, &old_before) != OK)
         return;
 
-    /* As in raise_past_old: read the records up to the first young one. Those before the log index old_before are old
-     * whatever their dates. */
+    /* Read the old records, as step 1 does. A wrong clock may have dated a record in the future. Such a record is old
+     * too if it comes before old_before, which is the index of a record with an old date. */
     struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, /* channel */ NULL, front + 1, UINT64_MAX);
     raft_index last_record = 0;
     for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
