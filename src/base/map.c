@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The hash map consists of an array of entries, and a table of entry numbers with open addressing and linear
- * probing. A place is an element of the table. It holds TABLE_EMPTY, TABLE_REMOVED, or the index of an entry plus 1.
- * A removed entry keeps its space in the array and in the table until map_put rebuilds them. Keys of up to 16 bytes
- * are stored in the entry; longer keys are allocated separately. */
+/* A hash map from byte strings to pointers.
+ *
+ * The keys and values are in an array of *entries*. A separate hash table, with linear probing, finds the entry of a
+ * key. Each element of the table (a *place*) holds TABLE_EMPTY, TABLE_REMOVED, or the index of an entry plus 1. A
+ * removed entry keeps its space in the array and in the table until map_put rebuilds both. Keys of up to 16 bytes are
+ * stored in the entry; longer keys are allocated separately. */
 #include "base/map.h"
 
 #include <stdlib.h>

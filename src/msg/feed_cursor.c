@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Encodes and decodes the cursor of a change feed.
+ * Encodes and decodes the cursor of GET /v1/changes, which a client sends back to continue where its last reply ended.
  *
  * Format (v is a varint): u8 version, le64 cluster, le64 filter, v origin, v slot count, the slots, the scan, le32
  * CRC32C.
@@ -52,7 +52,9 @@ struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, 
                                 .slots = arena_zero(arena, slot_count * sizeof(struct feed_slot))};
 }
 
-/* Writes the slots of a cursor, in the format that the top of this file describes. */
+/* Encodes the cursor's log index for each slot. To keep the cursor short, an index is written as its difference from
+ * the previous index, and a run of excluded slots as a count. For example, the slots (100, excluded, excluded, 97)
+ * become three varints that mean "+100", "skip 2" and "-3". The low bits of a varint tell these three kinds apart. */
 static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
 {
     uint64_t previous_index = 0, excluded_count = 0;

@@ -77,7 +77,7 @@ struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, 
 /* Appends the encoded cursor to buf. */
 void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor);
 /*
- * Decodes a cursor from a client. The array of *ret is in arena. The caller must check `cluster` and `filter`, and must
+ * Decodes a cursor from a client. ret->slots points into arena. The caller must check `cluster` and `filter`, and must
  * not trust the log indexes.
  * Errors: ERR_BAD_PARAMETER  damaged, from another version, or for another number of slots
  */

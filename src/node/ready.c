@@ -72,8 +72,8 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
     struct blob *encoded_config = NULL;
     struct blob *payload = entry->payload;
 
-    /* A Raft configuration (the slot's members) is needed even after its entry has left the log, so it is also
-     * stored in a separate row. An entry without a payload has it only as a struct, which must be encoded first. */
+    /* A Raft configuration (the slot's members) is needed even after its entry has left the log, so it is also stored
+     * in a separate row. If the entry has no payload yet, encode entry->config to get the bytes to store. */
     if (entry->kind == RAFT_ENTRY_CONFIG) {
         if (payload == NULL)
             payload = encoded_config = wire_config_blob(entry->config);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connects the Raft log to the store. Entries and hard states are in src/raftlog; Raft configurations are rows of
- * the database.
+/* The store's functions for the Raft log. The store has two parts: the log files (src/raftlog) hold the entries and
+ * hard states, and the database holds the rows that result from applying the entries, and the Raft configurations.
  *
  * After a crash the database can be behind the log, and the missing entries are applied again. It can also be ahead,
  * because the rows of an install become durable before the log is reset. So at startup, reconcile_log adjusts each
@@ -100,8 +100,8 @@ enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t *ret_base
     *ret_base_index = bounds.base;
     *ret_base_term = bounds.base_term;
 
-    /* The usable log ends before the first lost entry that is not applied yet. Lost entries that are applied do no
-     * harm. lost_index is 0 if there is no such entry. */
+    /* Entries must be applied in order, so the usable log ends before the first lost entry above applied_index.
+     * lost_index is that entry's index, or 0 if all entries above applied_index are intact. */
     mutex_lock(&store->applied_lock);
     uint64_t applied_index = store->applied[slot].index;
     mutex_unlock(&store->applied_lock);
@@ -174,9 +174,13 @@ enum log_repair {
     REPAIR_RESET /* remove all entries, because the log ends before that position or has a different entry there */
 };
 
-/* Compares the slot's log with its applied position, and sets *ret to the repair that the log needs, if any. The
- * applied entry is known to be committed, so if the two disagree, the log is wrong. The applied position must not be
- * before the base. After an error, *ret has no meaning. */
+/* Checks that the slot's log agrees with the last entry that was applied to the database. That entry is known to be
+ * committed, so in a conflict the log is wrong. On success, sets *ret to:
+ * - REPAIR_RESET (empty the log) if the log ends before the applied index, or has another term at that index.
+ * - REPAIR_TRIM (remove the applied entries, which are no longer needed) if an applied entry is lost.
+ * - REPAIR_NONE otherwise.
+ *
+ * The applied position must not be before the log's base. */
 static enum err choose_repair(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds,
                               enum log_repair *ret)
 {
@@ -190,8 +194,7 @@ static enum err choose_repair(struct store *store, uint32_t slot, const struct r
         return OK;
     }
 
-    /* Entries that are applied are no longer needed. So if one of them is lost, it is enough to trim the log: to remove
-     * its entries up to the applied position. first_lost is 0 if no entry is lost. */
+    /* first_lost is 0 if no entry is lost. */
     uint64_t first_lost = raftlog_find_lost(store->log, slot, /* after */ 0);
     bool has_lost_applied = first_lost != 0 && first_lost <= applied->index;
 
@@ -249,8 +252,11 @@ static enum err reconcile_log(struct store *store, uint32_t slot, bool accepts_l
     return OK;
 }
 
-/* Runs reconcile_log for all slots, and makes the changes: on disk, or only in memory if the store is read-only. With
- * accepts_loss, a lost entry that is still to be applied is no error. */
+/* At startup, repairs each slot's log that disagrees with the slot's applied position, as it may after a crash. A
+ * read-only store is repaired only in memory.
+ *
+ * Fails if an entry that is still to be applied is lost, unless accepts_loss is set. The caller sets accepts_loss if
+ * other nodes have the data too, or if the store is read-only. */
 static enum err reconcile_logs(struct store *store, bool accepts_loss, bool is_read_only, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);

@@ -693,7 +693,7 @@ static enum err load_or_create_identity(struct store *store, struct store_option
         return err;
 
     /* Lost data is acceptable only if other nodes have it too. The callback has_peers looks for other nodes in the list
-     * of cluster members that the database stores. If there is no such list, it returns its second argument. */
+     * of cluster members that the database stores. Without such a list, accept_short_log keeps its value. */
     if (options->has_peers != NULL)
         options->accept_short_log = options->has_peers(store, /* otherwise */ options->accept_short_log);
 

@@ -196,9 +196,10 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
     listing->rounds_count++;
     listing->examined_count += examined_count;
 
-    /* Record where the next round, or the client's next page, begins. If the page became full before all candidates
-     * were examined, that is below the last examined one. Otherwise it is below the horizon. A round without a horizon
-     * had all remaining jobs as candidates. */
+    /* Record where the next round, or the client's next page, begins:
+     * - If the page became full before all candidates were examined: below the last examined candidate.
+     * - Otherwise, if the round covered only the jobs down to a horizon: below that horizon.
+     * - Otherwise all jobs have been examined. has_more is false, and resume_below has no meaning. */
     bool has_candidates_left = examined_count < listing->candidates_count;
     list->has_more = has_candidates_left || listing->has_horizon;
     list->resume_below = has_candidates_left ? listing->candidates[examined_count - 1].place : listing->horizon;

@@ -454,8 +454,9 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
     else if (result->err == ERR_SEQ_TAKEN)
         why_set(ret_why, result->err, "the channel has or had another message at seq %" PRIu64, seq);
     else if (result->err == ERR_SEQ_SKIPPED && !is_import_with_seq)
-        /* An import without seqs relies on the channel's import position to skip what was imported before. A
-         * forgotten channel has lost that position, so the import could bring a deleted message back. */
+        /* The client imports a message without a seq, and an earlier channel with this name was forgotten. Only that
+         * channel's import position could tell whether the message was already imported and then deleted. The position
+         * is gone, so the message was refused: a deleted message must not come back. */
         why_set(ret_why, result->err,
                 "a forgotten channel had this name, and may have had this message: use another name");
     else if (result->err == ERR_SEQ_SKIPPED)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Deduplication of messages with a client_msg_no.
+ * Recognizes a message that a client sends again, for example after a timeout, so that it is stored only once. This
+ * works for a message to which the sender has given an id, the client_msg_no.
  *
  * Such a message has a dedup row (seq, log index, position in the log entry) with the key (generation, channel, hash of
  * from_uid and client_msg_no). Deleting the message does not remove the row. A retry of a deleted message therefore
@@ -16,7 +17,7 @@
  * batch.
  *
  * Terms:
- * - A *client_msg_no* is an id that the sender gives a message, so that a retry stores it only once.
+ * - A *seq* is the number of a message in its channel. from_uid is the message's sender.
  * - The *first message* is the one that a retry repeats. The *id* of a dedup row is the hash in its key.
  * - Two *caches of ids* save reads: msg->absent has ids without a row, and slot->ids has the ids of each generation.
  * - The *dedup window* is the time for which a retry must be recognized.
@@ -64,7 +65,8 @@ static void put_row(struct msg *msg, struct slot *slot, struct channel channel, 
     struct generation *newest = &slot->state.generations[slot->state.generations_count - 1];
     struct hash128 hash = row_dedup_hash(slot->id, newest->id, channel, id, row);
 
-    dedup_ids_add(msg, slot, id); /* must come first: it recognizes a new generation by rows == 0 */
+    /* Cache the id before counting the row: dedup_ids_add creates a generation's cache only while newest->rows is 0. */
+    dedup_ids_add(msg, slot, id);
     newest->rows++;
     newest->digest = hash128_add(newest->digest, hash);
     slot->state_changed = true;
@@ -272,7 +274,8 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_EXPIRED,
                                (struct row_purge_marker){entry->index, time_ms});
 
-    /* Start the new generation. If the list is full, the newest one continues, and its rows are only kept longer. */
+    /* Start the new generation, if the list has room. Otherwise new rows keep going into the current generation. That
+     * is harmless: the rows of that generation just expire later. */
     if (slot->state.generations_count < MSG_GENERATIONS_MAX) {
         /* The new generation must not inherit the cached ids of a dropped one. */
         assert(slot->ids[slot->state.generations_count] == NULL);

@@ -106,8 +106,10 @@ enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struc
     return err == OK ? jobs_find(source, jobs_all_of(JOB_INDEX_RUNNING), ret_running, why) : err;
 }
 
-/* Raises the slot's floor to `floor`, and removes the delete records, proofs and ended jobs that it passes. Adds the
- * number of removed records to *removed_count. floor.kept_count arrives with the old count, and is updated here. */
+/* Discards the oldest part of the slot's delete log: removes the delete records, proofs and ended jobs between the
+ * slot's current floor and the new `floor`, and stores the new floor. Adds the number of removed records to
+ * *removed_count. The caller sets floor.kept_count to the slot's current count; this function computes the new
+ * count. */
 static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
                             uint64_t *removed_count, struct why *why)
 {
@@ -140,8 +142,9 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
             removed_hash = hash128_add(removed_hash, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
 
-            /* If a running job has made this delete, save its counts in the job's row, or the job's progress would lose
-             * them. */
+            /* The progress of a running job is counted from its delete records. If this record belongs to such a job,
+             * add the record's counts to a copy of the job's row in changed_jobs. Otherwise the job's progress would go
+             * backwards when the record is removed. */
             if (delete_is_requested(&record->origin))
                 jobs_count_record(msg, &running, record, changed_jobs);
             if (part == FLOOR_PART_KEPT) /* an earlier floor has kept this record */
@@ -151,9 +154,12 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
         err = store_iter_done(iter);
     }
 
-    /* Remove the old proofs, and then update the jobs: remove the expired ones, renew those that a legal hold kept from
-     * finishing, and store the saved counts. The jobs come last, when nothing can fail any more: writing a job changes
-     * the slot's digest at once, and entry_discard takes back only the open batch. */
+    /* Remove the old proofs and the expired jobs, and write the rows in changed_jobs. The jobs in expired.renewed get a
+     * later expiry instead of being removed. A legal hold (a ban on deleting) kept them from finishing, and their rows
+     * are the reminder to repeat them.
+     *
+     * The jobs are written after the last step that can fail, because writing a job changes the slot's digest, and
+     * entry_discard below would not undo that change. */
     struct hash128 proofs_hash = {0};
     if (err == OK)
         err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs_hash, /* why */ NULL);

@@ -1,26 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Takes back deletes in a merge. This is the only code that brings a deleted message back.
+/* Brings deleted messages back during a restore. The operator names the deletes to take back (to *undo*), and the
+ * messages are copied from a backup that is older than those deletes. No other code brings a deleted message back.
  *
- * A message of an older source returns if all of this is known. In doubt it stays deleted.
+ * A restore builds each slot (a shard) by a *merge* of *sources*: backups or data directories. It reads them newest
+ * first. The first source that has a deleted message is the one from which the message may return. The message returns
+ * only if all of the following is certain. Otherwise it stays deleted (is *kept*), and the reason is reported.
  *
- * 1. The delete log and the jobs are complete since that source.
- * 2. The first record that covers the message after that source is undone (undo_ids.c), so this record has removed it.
- * 3. No other record covers it, and no other job selects it (undo_requests.c).
- * 4. It was not edited after that source.
- * 5. If an undone job has forgotten its channel, the seal of that name does not cover it (store/forgotten.h).
+ * 1. All deletes and jobs since the source was made are known.
+ * 2. The first of these deletes that covers the message, and so has removed it, is undone (undo_ids.c).
+ * 3. No delete or job that remains in force covers the message too (undo_requests.c).
+ * 4. The message was not edited after the source was made.
+ * 5. If an undone job has forgotten the channel, no later request has asked to delete the message.
  *
- * The sources come newest first, and the first one that has a message decides about it. Each message that an undone
- * record has removed either returns, or is reported with the reason why not.
- *
- * Terms: A merge builds a slot from sources (backups or data directories); the newest, the decider, says what
- * exists. A record is an item of the delete log, and is undone if the operator takes it back. The log is complete
- * above its floor. A job deletes messages in many channels. To forget a channel is to remove it and its name from
- * all rows; its successor is the channel that has the name in the restored store. The seal of a forgotten name is
- * what requests have asked to delete since then. A skipped seq counts as never used. A user row says that a user has
- * written in a channel. A slot is a shard. A seq is the number of a message in its channel; a row of a source has it
- * in decoded.number. A channel's own number identifies it in its slot. A kept message is one that stays deleted.
- */
+ * Terms:
+ * - The *decider* is the newest source. It says which channels and messages exist.
+ * - The *delete log* has a *record* of each delete. Records up to its *floor*, a Raft log index, may have expired.
+ * - A *job* deletes messages in many channels.
+ * - To *forget* a channel is to remove it and its name from all rows. Its *successor* is the channel that has the name
+ *   in the restored store. Its *seal* stores what later requests have asked to delete (store/forgotten.h).
+ * - A *seq* is the number of a message in its channel (decoded.number in a row of a source). A *skipped* seq counts as
+ *   never used.
+ * - A channel's *number* identifies the channel in its slot.
+ * - A *user row* says that a user has written in a channel. */
 #include <stdlib.h>
 
 #include "msg/backup/undoing.h"
@@ -43,8 +44,7 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
         if (wanted->deletes[i].slot == slot)
             ranges_add(&undo->named_indexes, wanted->deletes[i].log_index, wanted->deletes[i].log_index);
 
-    /* The operator may name a job twice. The map then points to only one of the two array items, so that for_each_job
-     * can skip the other. */
+    /* Map each job id to its item in wanted->jobs. If the operator has named a job twice, the last item wins. */
     for (size_t i = 0; i < wanted->jobs_count; i++)
         map_put(undo->named_jobs, wanted->jobs[i], (void *)&wanted->jobs[i]);
     return undo;
@@ -244,7 +244,9 @@ static enum err find_or_add_sender(struct msg_merge *merge, const struct undone_
     if (name.len == 0)
         return OK;
 
-    /* undo_find_other_job needs the user row to tell whether a job has selected this user's messages. */
+    /* A message must stay deleted if a job that is not undone has deleted its sender's messages too. An ended job may
+     * no longer have the names of its users. Load the user row, which can then prove that the job did not concern this
+     * user (selects_sender in undo_requests.c). */
     struct row_user_channel row;
     enum err err = store_get_user_channel(merge->options.store, /* snapshot */ NULL, merge->options.slot, name,
                                           channel->name, &row);
@@ -398,22 +400,23 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
 {
     struct undo *undo = merge->undo;
 
-    /* channel->later caches the records that are newer than the source that has just ended. Drop them, so that
-     * undo_admit reads them again for the next source. */
+    /* channel->later caches the delete records that were written after the current source was made. The next source is
+     * older and needs more records, so drop the cache. */
     if (undo->has_later_records) {
         for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next)
             later_records_done(&channel->later);
         undo->has_later_records = false;
     }
 
-    /* undo_survey searches the delete log of the new store for the undone records. Run it after the first source, and
-     * again if this source has supplied older records. That shows in merge->complete_after, the index above which all
-     * records are supplied: a backup of the changes from 100 to 200 lowers it from 200 to 100. */
+    /* undo_survey searches the delete records restored so far for those that the operator wants to undo. Search after
+     * the first source, and again whenever a source has added older records. All records above the log index
+     * merge->complete_after are restored, so a change of that index means that there is more to search. */
     bool needs_survey = undo->survey_count == 0 || undo->complete_after_at_survey != merge->complete_after;
     enum err err = needs_survey ? undo_survey(merge, why) : OK;
 
-    /* The source has the changes between the log indexes scope.since and scope.index. If it has everything from the
-     * start, and was made before the first undone delete, an older source cannot bring more messages back. */
+    /* A full backup has scope.since == 0, and shows the slot as it was at the log index scope.index. If such a source
+     * was read to its end, and is older than every delete to undo, still older sources cannot bring more messages
+     * back. */
     bool has_all_from_start = is_whole && scope.since == 0;
     if (has_all_from_start && scope.index < undo->first_undone_index)
         undo->has_enough_sources = true;

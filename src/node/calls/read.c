@@ -108,8 +108,8 @@ static void read_local(struct group *group, struct node_call *call)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* The replica cannot be read if it has lost entries, is being replaced, or has wrong rows. query_forward_or_refuse
-     * always refuses a local read. */
+    /* Refuse the read if the replica has lost entries (amnesia), is being replaced (installing), or has wrong rows
+     * (quarantined). The read is not forwarded, because NODE_LOCAL demands an answer from this node. */
     if (status.amnesia || status.installing || status.quarantined) {
         query_forward_or_refuse(group, call);
         return;

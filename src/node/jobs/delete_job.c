@@ -6,8 +6,8 @@
  * thread finds the next messages or channels (a *task*), the loop proposes ordinary commands for them, and the slot
  * waits until these are applied. A job sweeps again and again until a sweep finds nothing, and then enters its next
  * state: from DELETING to FORGETTING if it must also forget the emptied channels, then to CLEAN (its END is due) and
- * ENDING. What a legal hold covers does not count as found. If the last sweep of a state has skipped any of it, the
- * job ends as held.
+ * ENDING. A sweep skips the channels that are under a legal hold. If the last sweep of a state has left work undone
+ * for that reason, the job ends with the result "held".
  *
  * The node runs one step at a time. The slots are served in rotation. Within a slot the operators, who have started
  * the jobs, take turns, each with its oldest job. A sweep skips damaged rows, and its job does not end until they
@@ -261,7 +261,7 @@ static void enter_next_state(struct group *group, struct running_job *job)
     list_remove(&job->link);
     list_append(&led_slot_of(group)->clean, &job->link);
 
-    /* The node serves one slot until a job there is finished, as now, and then moves on to the next slot. */
+    /* The slots take turns, one finished job each. This slot has had its turn. */
     group->node->delete_jobs->next_slot = (group->slot + 1) % group->node->groups_count;
 }
 
@@ -434,7 +434,7 @@ static void find_messages_done(struct group *group, struct task *task)
     struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
     assert(job->state == JOB_DELETING);
-    assert(task->query.below_index == job->begin_index); /* later messages are not the job's */
+    assert(task->query.below_index == job->begin_index); /* a job deletes only messages from before its BEGIN */
 
     if (found->has_damage)
         damage_found(group->node, group->slot);
@@ -452,8 +452,9 @@ static void find_messages_done(struct group *group, struct task *task)
     if (!found->more)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
-    /* In the last step of a sweep that finds nothing, find_messages_run also reads how much the job has deleted in
-     * total. Keep those numbers for the END command. */
+    /* advance_sweep returns true if this step completes a sweep that has found neither messages nor damage. In that
+     * case the background thread has also read the job's totals into task->stored_job. Keep them for the END
+     * command. */
     bool is_all_deleted = advance_sweep(&job->sweep, found->more, found->next, found->next_seq);
     if (is_all_deleted) {
         job->deletes = task->stored_job.deletes;
@@ -781,11 +782,13 @@ static void end_clean_jobs(struct group *group, const struct task *task)
     bool is_listing = task->kind == TASK_LIST_JOBS && task->slot == group->slot;
     slot->has_deferred_ends = false;
 
-    /* The jobs in memory may be out of date until a listing that is due or running has finished. */
+    /* If the slot's jobs must be read from the store again, or are being read now, the jobs in memory may be out of
+     * date. End none of them until that read has finished. */
     if (must_list_jobs(group) || is_listing || !may_propose(group))
         return;
 
-    /* The list also has the jobs whose END is already in flight (JOB_ENDING). They count towards the limit. */
+    /* slot->clean has the jobs that need an END (JOB_CLEAN), and those whose END is in flight (JOB_ENDING). If the
+     * limit stops this loop, has_deferred_ends requests another call for the remaining jobs. */
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
         struct running_job *job = job_at(at);
         if (ending_count == ending_max) {
@@ -794,7 +797,8 @@ static void end_clean_jobs(struct group *group, const struct task *task)
         }
 
         if (job->state == JOB_CLEAN) {
-            /* An END removes the user rows of the job's users, so it waits while another job needs them. */
+            /* An END removes the rows that say in which channels the job's users have written. Postpone the END while
+             * another job needs those rows to find the channels that it must forget. */
             if (are_user_rows_needed(slot, job))
                 continue;
             if (propose_end(group, job) != OK)
