@@ -261,9 +261,10 @@ static bool read_key_and_signature(const struct jvalue *object, struct arena *ar
     return certificate_key_parse(get_text(object, "public_key"), ret_key);
 }
 
-/* Parses what a member states about one slot of a job, and returns false if it has the wrong form. The form is
- * SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS, with SLOT below
- * slots_count. PURGED_FROM lists the nodes that had a replica when the deleted bytes were removed. */
+/* Parses what a member states about a job's work in one slot, and returns false if it has the wrong form. The form is
+ * SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS. PURGED_FROM lists the
+ * nodes from whose files the deleted bytes were removed. All other fields are numbers (see struct certificate_slot),
+ * and SLOT must be below slots_count. */
 static bool read_slot(struct bytes text, uint32_t slots_count, struct certificate_slot *ret)
 {
     enum { FIELDS = 10 };

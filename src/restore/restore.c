@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the plan of a restore, and turns the slots that slot.c writes into a new cluster.
+/* A restore builds the data directory of a new cluster from backups, or from the data of stopped nodes. This file
+ * examines these sources and makes a plan. After slot.c has written the data of each slot, this file checks the result
+ * and turns it into a new cluster.
  *
  * Terms: A source is a backup file or the data directory of a stopped node. The plan says, before anything is
  * written, which cluster the sources are from, which slots they lack, and how recent they are. A replica is the copy

@@ -91,8 +91,9 @@ static struct jvalue *get_with_retries(struct import_worker *worker, struct impo
     return ret;
 }
 
-/* The callback of fetch_stored_fingerprints: adds a message of the server to target->stored_fingerprints. The values of
- * that map are numbers, cast to pointers. */
+/* Called for each message that fetch_stored_fingerprints reads from the server. Adds the message to the map
+ * target->stored_fingerprints, in which the import later looks up whether the server already has an input line. The
+ * values of the map are numbers, cast to pointers. */
 static void add_stored_fingerprint(const struct ctl_item *page_item, void *arg)
 {
     struct import_target *target = arg;
@@ -101,13 +102,13 @@ static void add_stored_fingerprint(const struct ctl_item *page_item, void *arg)
     struct fingerprint fingerprint = import_fingerprint(page_item->json, &target->worker->arena);
     struct map *stored = target->stored_fingerprints;
 
-    /* A message with a client_msg_no is found by that. Its content then shows whether an input line differs. */
+    /* With a client_msg_no, map id_hash to content_hash. This reveals a line with the same id but other content. */
     if (fingerprint.id_hash != 0) {
         map_put_u64(stored, fingerprint.id_hash, (void *)(uintptr_t)fingerprint.content_hash);
         return;
     }
 
-    /* Any other is found by its content. A sender may have said the same twice, so equal messages are counted. */
+    /* Without a client_msg_no, map content_hash to a count, because a sender may have sent the same text twice. */
     uintptr_t equal_count = (uintptr_t)map_find_u64(stored, fingerprint.content_hash);
     map_put_u64(stored, fingerprint.content_hash, (void *)(equal_count + 1));
 }

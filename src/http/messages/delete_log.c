@@ -636,7 +636,8 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
     else
         state->scope = cursor_scope_of_selection("deletes", &state->channels);
 
-    /* A list of one slot has a scope of its own. Adding 1 sets slot 0 apart from the list of all slots. */
+    /* A cursor from the list of one slot must not be valid for another list, so add the slot's number to the scope.
+     * Without the + 1, the list of slot 0 would have the same scope as the list of all slots. */
     if (state->is_one_slot)
         state->scope += state->scan.slot + 1;
 

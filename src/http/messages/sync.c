@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* POST /v1/channels:sync: what has changed in many channels since their positions (msg/changes.h).
+/* POST /v1/channels:sync lets a client catch up on many channels with one request. The client says how much of each
+ * channel it already knows, and gets the messages, deletes and edits since then (msg/changes.h).
  *
  * The requested channels of one slot form a "group" (struct synced_slot, not a Raft group). They share one
  * linearizable read and one query. A channel with a bad position, without access, or in an unavailable slot gets an
@@ -515,15 +516,15 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     struct why why = {.err = OK};
     uint32_t count = 0;
 
-    /* Count the request towards the limit on long polls and streams only once: request_admit_reader sets
-     * req->is_reader. */
+    /* request_admit_reader counts the request towards the limit on long polls and streams, and sets req->is_reader. A
+     * request can wait several times, but must be counted only once. */
     if (!req->is_reader && request_admit_reader(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;
     }
 
-    /* Ask to be woken when a channel changes after the log index up to which its group was read. A failed group is not
-     * read again, and gets no interests. */
+    /* List the channels whose next change must wake the request. Each comes with the log index up to which its slot was
+     * read, because only later changes are new. Leave out the slots whose read has failed: they are not read again. */
     if (sync->interests == NULL)
         sync->interests = arena_alloc(&req->arena, sync->entries_count * sizeof(*sync->interests));
     for (uint32_t i = 0; i < sync->groups_count; i++) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares the cursors that consumers have confirmed, stored in slot 0, with the log indexes of deletes
- * (confirmations.h).
+/* Finds out which consumers have confirmed that they have processed a delete, or all deletes of a background delete
+ * job. The status and the certificate of a delete report this (confirmations.h).
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
  * log. A consumer is a client that follows the changes of many channels under a name; its cursor says up to which
@@ -47,13 +47,14 @@ static bool has_confirmed(const struct consumer *consumer, uint64_t history, con
     return !deletes->is_incomplete;
 }
 
-/* Lists in ret the consumers that follow a channel of the deletes, and notes for each whether it has confirmed them.
- * ret->is_confirmed says whether all have. *ret must be zeroed, which also terminates the copied names. */
+/* Lists in *ret each consumer that follows a channel affected by `deletes`, and whether it has confirmed these deletes.
+ * ret->is_confirmed says whether all listed consumers have. The caller must zero *ret, because the names are copied
+ * without a NUL. */
 static void fill_confirmations(struct request *req, const struct consumers *consumers,
                                const struct confirmable *deletes, struct confirmations *ret)
 {
     ret->is_known = true;
-    /* While more deletes may follow, they are not confirmed, even if they concern no consumer. */
+    /* A delete job that may still delete more messages never counts as confirmed, even if no consumer is listed. */
     ret->is_confirmed = !deletes->is_incomplete;
 
     for (uint32_t i = 0; i < consumers->count; i++) {

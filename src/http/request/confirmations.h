@@ -36,8 +36,8 @@ struct confirmations {
 
 /* Reads the consumers from slot 0 with req->call, and then runs next. */
 void confirmations_read_consumers(struct request *req, request_handler *next);
-/* Compares the consumers that confirmations_read_consumers has read with the deletes. Call it in the handler that was
- * passed to confirmations_read_consumers.
+/* Fills *ret with the consumers that must confirm `deletes`, and whether each has done so. First read the consumers
+ * with confirmations_read_consumers, and then call this function in its handler `next`.
  * Errors: those of the read of slot 0. *ret is valid even then, with is_known false */
 enum err confirmations_compute(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
                                struct why *why);

@@ -172,10 +172,12 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     if (entry->result != NULL)
         entry->result->consumer_outcome = outcome;
 
-    /* A confirmation is itself a log entry. The consumer would read past that entry and confirm again, without end.
-     * So the HTTP handler drops a confirmation that would move the cursor only over CONSUMER entries. To let it see
-     * that, store the latest unbroken run of them: for the entries 11 to 13, run_after is 10 and run_last is 13. A
-     * refused command is such an entry too, so the value is written whatever the outcome. */
+    /* Remember the latest run of consecutive CONSUMER entries in the log. For the entries 11 to 13, run_after is 10 and
+     * run_last is 13. Refused commands count too, because they are also in the log.
+     *
+     * The HTTP handler needs this to prevent an endless loop: moving a cursor to index 10 adds entry 11, the consumer
+     * then moves its cursor to 11, which adds entry 12, and so on. So the handler sends no command if the cursor would
+     * move only over this run. */
     if (consumers.run_last + 1 != entry->index)
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;
@@ -189,8 +191,8 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf));
     buf_done(&buf);
 
-    /* The removed consumer may have selected its channels by name, and the store's files still have the old list.
-     * Request a purge, because no copy of a channel's name may remain once the channel is forgotten. */
+    /* A consumer can contain a channel's name, which may be personal data. The store's files still have the old list
+     * with the removed consumer, so request a purge. Otherwise the name could outlive a forgotten channel. */
     if (entry->command->consumer.action == CONSUMER_REMOVE)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_VALUES_REPLACED,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});

@@ -180,8 +180,8 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     head->row.deleted_bytes -= size_change;
     if (old->edit.log_index == 0) /* the first edit of this message */
         head->row.edited_count++;
-    /* The old payload counts as deleted, so update the head as a delete does: raise the channel's count of deletes
-     * and edits, and record that the latest one is still in the open batch. */
+    /* The old payload counts as deleted. So raise the channel's count of deletes and edits, and note which batch has
+     * the latest one. A later command then knows whether it must write that batch before it searches the store. */
     head->row.delete_version++;
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
@@ -260,10 +260,12 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
 
 /* ---- deletes of edited messages ---------------------------------------------------------------- */
 
-/* One pass of edits_find: seeks to ranges[*next_range] in the index of edited messages, and adds to *edits those that
- * lie in the ranges of the delete. Finishes at least one range, and advances *next_range past the finished ones.
+/* A delete must subtract the excess of each edited message that it removes. This function adds those messages to
+ * *edits. `ranges` are the seqs to delete. It seeks once in the index of edited messages, to ranges[*next_range], and
+ * advances *next_range past the ranges that it finishes (at least one). edits_find calls it again for the rest.
  *
- * When *edits has count_max messages, shortens the delete (`ranges` and *ranges_count) to end at the last of them. */
+ * count_max limits the work of one command. When *edits has that many messages, `ranges` and *ranges_count are cut to
+ * end at the last listed message. A later command deletes the remaining seqs. */
 static enum err seek_and_list_edits(struct msg *msg, const struct head *head, struct range *ranges,
                                     uint32_t *ranges_count, uint32_t *next_range, uint32_t count_max,
                                     struct edits *edits)

@@ -212,8 +212,11 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     return err;
 }
 
-/* Whether an edit would take effect, except that the sender of its message is blocked. The caller has forbidden the
- * store to wait for the disk, so this returns false if the message is not in memory. */
+/* Returns true if the edit would change a message whose sender is blocked. The leader can then refuse the edit before
+ * its payload reaches the Raft log.
+ *
+ * The caller has forbidden disk reads, so the result is false if the message is not in memory. That is safe, because
+ * the edit is checked again when it is applied. */
 static bool is_edit_blocked(struct msg *msg, uint32_t slot_id, const struct command *edit)
 {
     struct msg reader;

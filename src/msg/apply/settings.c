@@ -186,6 +186,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 
 enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
+    /* A slot has two floors: `requested` for the records of clients' deletes, and `index` for all other records. There
+     * is work to do only if the command raises at least one of the two. */
     struct floor old = slot->state.floor;
     struct floor floor = floor_raised(old, &entry->command->raise_floor, entry->index);
     uint64_t removed_count = 0;

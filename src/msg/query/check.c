@@ -518,8 +518,8 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
         struct channel channel = store_iter_channel(iter);
         add_to_digest(check, row_deleted_hash(check->slot, channel, store_iter_deleted_row(iter)));
 
-        /* A channel that was forgotten (removed together with its name) leaves a deleted range under a pseudonym, a
-         * hash of the name. It has no channel row. */
+        /* When a channel is removed together with its name, its deleted range stays under a pseudonym (a hash of the
+         * name), so that a new channel with that name reuses no seq. Such a range rightly has no channel row. */
         if (!channel_is_pseudonym(channel)) {
             check->ret->deleted_ranges++;
             err = check_has_channel(check, channel, why);

@@ -41,9 +41,10 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
 
-    /* Two kinds of commands pass at once. One has already waited here, and was restarted after a successful check. The
-     * other is for a slot with several voters, where another voter can take over if this one halts. But even that
-     * command must not overtake those that were queued while the slot had only one voter. */
+    /* A command with is_checked has already waited here and passed its check.
+     *
+     * A slot with several voters needs no check, because another voter can take over if this node halts. But commands
+     * may still be queued from a time when the slot had only one voter, and a new command must not overtake them. */
     bool is_queue_empty = list_is_empty(&calls->unchecked);
     if (call->priv.is_checked || (is_queue_empty && !group_is_only_voter(group)))
         return true;

@@ -259,9 +259,12 @@ static bool includes_slot(const struct pass *pass, const struct group *group)
     return has_unpurged_bytes(slot) && can_purge(group);
 }
 
-/* Adds the slot to the pass that is being planned. The new part also copies the slot's purged indexes, and its metric
- * of unpurged deletes (counts.later). end_part subtracts that copy, so that deletes which arrive during the pass stay
- * in the metric. */
+/* Adds the slot to the pass that is being planned. The new part remembers how far the slot is already purged
+ * (`before`), so that the pass can skip that work.
+ *
+ * For the metrics, the part also remembers how many unpurged deletes have been counted so far (later_at_start). When
+ * the pass has purged them, end_part subtracts this number. Resetting the count to 0 would lose the deletes that arrive
+ * during the pass. */
 static void add_part(struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -271,8 +274,8 @@ static void add_part(struct pass *pass, const struct group *group)
     assert(pass->parts_count < group->node->groups_count);
 
     /* Normally the pass purges the deletes up to the slot's applied index. An incomplete replica is in the pass only so
-     * that its dropped rows leave the files. An install may write more messages to it after the rewrite, so no delete
-     * may count as purged afterwards: the target is 0. */
+     * that its dropped rows leave the files. Its target is 0, so that none of its deletes is recorded as purged: an
+     * install may still write messages to the files after the pass has rewritten them. */
     struct purge_part *part = &pass->parts[pass->parts_count++];
     *part = (struct purge_part){.slot = group->slot,
                                 .before = slot->purged,
@@ -438,16 +441,16 @@ static void rewrite_done(struct node_background_job *job)
 
 /* ---- SHORTENING, SHORTENED, RENEWING: the Raft log -------------------------------------------- */
 
-/* Called repeatedly in PASS_SHORTENING. Removes the entries up to shorten_to_index from the Raft logs, and enters the
- * next state when that is done.
+/* Called repeatedly in PASS_SHORTENING. Old entries of the Raft logs still contain the deleted messages, so this
+ * removes each slot's entries up to its shorten_to_index. Enters the next state when that is done.
  *
- * Only the slots in the pass need this. But all slots share the log's files, and the next step must copy every
- * remaining entry to new files. Shortening the other logs too leaves less to copy. */
+ * It also shortens the logs of slots that are not being purged. All slots share the log's files, and the next step
+ * copies every remaining entry to new files, so shorter logs leave less to copy. */
 static void shorten_logs(struct node *node, struct pass *pass)
 {
-    /* At first the pass is patient. It keeps the entries that a running member has not received, because that member
-     * would otherwise need an install. It also waits for the logs of slots outside the pass. Neither may hold up the
-     * purge for long, so both end after NODE_PURGE_WAIT_MS. */
+    /* For the first NODE_PURGE_WAIT_MS, the pass is patient: it waits for the logs of all slots, and keeps the entries
+     * that another running node has not received, to spare that node an install. After that time, it removes those
+     * entries too, and waits only for the slots that it purges. */
     bool is_patient = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
 
     pass->blocked_by = NULL;

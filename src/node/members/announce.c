@@ -100,11 +100,11 @@ static void set_reported_leader(struct group *group, node_id id)
     group_mark_stats_stale(group);
 }
 
-/* Marks the slots that are now known to be settled, so that the leader of slot 0 can tell when a change is complete.
- * Only a slot's leader can say that it is settled. That is either this node, or another node, whose report must be
- * recent and based on the current table.
+/* After a change of the member table, the leader of slot 0 must find out when all slots are settled. This function
+ * stores the table's revision in settled_revision of each slot whose leader reports it as settled.
  *
- * The mark is the table's revision, so all marks expire when the table changes. */
+ * A node sets REPORT_SETTLED only for the slots that it leads, so look at this node and at the reports of all others. A
+ * report counts only if it is recent and based on the current table. */
 static void mark_settled_slots(struct node *node)
 {
     struct membership *membership = node->membership;

@@ -37,9 +37,9 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
     struct msg_answer answer;
     struct arena arena;
 
-    /* Ask the slot for the time of the first delete after each consumer's confirmed position. A restore from a backup
-     * gives the cluster a new history id (node_history); positions that were confirmed under another id are not
-     * valid. */
+    /* Ask the slot for the time of the first delete that each consumer has not confirmed. node_history is an id that
+     * changes when the cluster is restored from a backup. A consumer whose position has another id counts as having
+     * confirmed nothing. */
     for (uint32_t i = 0; i < consumers->count; i++)
         progress[i] = consumer_progress_in(&consumers->items[i], node_history(lag->node), slot);
 
@@ -130,9 +130,9 @@ void consumer_lag_each_second(struct node *node)
                                    .arg = lag,
                                    .read = {.queries = &lag->consumers_query, .queries_count = 1}};
 
-    /* measure_slots will get the list of consumers with node_answer, which reads the local store unless the call has
-     * brought an answer from another node. So if slot 0 is readable here, the call need not be submitted: go straight
-     * to its callback. The local list may be slightly stale, which is good enough for a metric. */
+    /* The call fetches the list of consumers from slot 0. If this node has a readable copy of slot 0, skip the call and
+     * run its callback directly. measure_slots then reads the list from the local store. That list may be slightly
+     * stale, which is good enough for a metric. */
     if (replica_may(&node->groups[0], REPLICA_READ))
         on_consumers_read(&lag->call, lag);
     else if (node_submit(node, &lag->call, /* why */ NULL) != OK)

@@ -102,7 +102,7 @@ void rule_copies_each_second(struct node *node)
     struct rule_copies *copies = node->upkeep->rule_copies;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
-    /* Note for the metrics since when each slot has lacked the rules. */
+    /* The metrics show how long a slot has waited for the current rules. Start or stop that timer for each slot. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool is_owed = is_leader && copies->slots[i].revision < copies->revision;
         owed_set(&copies->slots[i].owed, node->now_ms, is_owed ? "rules_missing" : NULL);
@@ -111,7 +111,8 @@ void rule_copies_each_second(struct node *node)
     if (!is_leader)
         return;
 
-    /* Continue where the last second has stopped. Both the open calls and those begun in one second are limited. */
+    /* Send at most CALLS_MAX copies each second, and have at most that many unanswered. next_slot remembers where the
+     * loop has stopped, so that every slot gets its turn. */
     uint32_t begun = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         if (begun >= CALLS_MAX || copies->open_count >= CALLS_MAX)
