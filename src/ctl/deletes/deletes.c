@@ -134,9 +134,9 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
          * --all are then only 6 to 9, but the user also wants 1 to 5 to stay deleted. */
         append_keep_or_before(ctl, &body);
     } else if (client_json_count(ranges) == 0) {
-        /* The user has named seqs, but the channel has no seqs at all (otherwise the caller would not send empty
-         * ranges). Perhaps the channel had the named messages and was then forgotten. An undo of that would bring them
-         * back, so save the condition "keep no message". */
+        /* The user has named seqs of a channel that has none. Perhaps the channel had these messages, and was then
+         * removed as a whole. An undo of that removal must not bring them back. The empty ranges cannot record which
+         * messages are meant, so err on the safe side, and save the condition "keep no message". */
         jwrite_member_u64(&body, "keep", 0);
     }
 

@@ -282,7 +282,7 @@ static void add_part(struct pass *pass, const struct group *group)
                                 .target = replica_is_complete(group) ? group->applied : 0,
                                 .scope = pass->kind == PASS_URGENT ? PURGE_ERASURES : PURGE_ALL,
                                 .later_at_start = slot->counts.later};
-    assert_in_tests(part->target >= part->before.erasures_through); /* erasures_through must not fall */
+    assert_in_tests(part->target >= part->before.erasures_through);
     slot->parts[pass->kind] = part;
 }
 
