@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares the keys of a certificate with saved ones, as docs/guides/check-a-certificate.md defines it. A line of the
- * saved text is: CLUSTER REPLICAS NODE KEY NAME. REPLICAS is the number of replicas of a slot when the line was saved.
- * The last three are a node's id, public key and name.
+/* Checks that a certificate of erasure (a signed statement that messages were erased) comes from the expected
+ * cluster, by comparing its keys with keys that were saved earlier (docs/guides/check-a-certificate.md).
+ *
+ * Each saved key is a line of text: CLUSTER REPLICAS NODE KEY NAME. REPLICAS is the number of replicas of a slot when
+ * the line was saved. The last three are a node's id, public key and name.
  *
  * Terms: A certificate of erasure is signed by nodes, and anyone can make one with keys of their own. So its reader
  * saves the cluster's public keys in advance: the output of `lethectl key list`. A part is one node's signed
@@ -165,8 +167,8 @@ static uint64_t earlier_parts_of_signer(const struct certificate *certificate, c
     return parts;
 }
 
-/* Counts the different signers of each slot that the certificate mentions, and returns the lowest count. If that count
- * is a majority, then every slot has one. */
+/* Counts the different signers of each slot that the certificate mentions, and returns the lowest count. The result
+ * shows whether every slot was signed by a majority of its replicas. */
 static uint32_t count_fewest_signers(const struct certificate *certificate, const struct saved_keys *keys)
 {
     /* stated_by[slot] and same_signer_parts are sets of parts: bit i stands for certificate->parts[i]. */

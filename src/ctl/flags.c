@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The flags of all commands. Parsing, help, completion and the manual page use this table. */
+/* Defines the command-line flags of all lethectl commands in one table. Parsing, help, shell completion and the manual
+ * page use this table. */
 #include "ctl/flags.h"
 
 #include <string.h>

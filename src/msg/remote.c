@@ -225,7 +225,9 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         return true;
     case MSG_QUERY_RULES:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-        /* The rest describes a dry run: a rule to try or a legal hold to lift, and where its count continues. */
+        /* This query returns the slot's retention rules. It can also count the messages that would be deleted under a
+         * new rule, or without a certain legal hold (a ban on deletes). Counting can take several queries: ttl_place
+         * and `after` say where the previous query has stopped. */
         codec_bool(codec, &query->rules.tries_rule);
         if (query->rules.tries_rule)
             retention_rule_fields(codec, &query->rules.rule);
@@ -436,7 +438,8 @@ static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
     CODEC_NUMBERS(codec, &deletes->next_index, &deletes->floor, &deletes->applied_index);
 }
 
-/* What has changed in one channel since the position of a client. */
+/* Writes or reads the answer to a client that asks what has changed in one channel: new, edited and deleted messages. A
+ * position says how much of the channel the client knows: `start` before this answer, and `next` after it. */
 static void change_fields(struct codec *codec, struct msg_change *change)
 {
     codec_err(codec, &change->err);
@@ -451,8 +454,7 @@ static void change_fields(struct codec *codec, struct msg_change *change)
     codec_bool(codec, &change->unread_is_lower_bound);
     msg_position_fields(codec, &change->start);
     msg_position_fields(codec, &change->next);
-    /* A position with `history` 0 is blank: a client sends it when it has read nothing yet. A successful answer must
-     * have filled in both of its positions. */
+    /* A successful answer must have both positions set. In an unset position, `history` is 0. */
     codec_check(codec, change->err != OK || (change->start.history != 0 && change->next.history != 0));
 }
 

@@ -151,9 +151,9 @@ void state_become_leader(struct raft *raft)
     struct raft_entry empty = {.kind = RAFT_ENTRY_EMPTY};
     replicate_append(raft, &empty, 1);
 
-    /* A quarantined node must not stay the leader. It has campaigned only because its log has entries that the healthy
-     * candidates lack, so that it had to refuse them its vote. Send those entries to the candidate that it refused
-     * last, and then hand the leadership to that node. */
+    /* A quarantined node has damaged rows, and must not stay the leader. It campaigns only after it had to refuse its
+     * vote to a candidate whose log lacked some of this node's entries. Send the missing entries to the last such
+     * candidate, and then hand the leadership to that candidate. */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->last_refused_candidate);
 }

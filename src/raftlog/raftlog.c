@@ -384,9 +384,13 @@ static enum err seal_last_segment(struct raftlog *log, struct why *why)
     if (last == NULL)
         return OK;
 
-    if (log->is_sealed) /* sealed by an earlier process, which may have ended before the sync */
+    /* If the seal was written before a restart, it may not have been synced. A write of no bytes only syncs the
+     * file. */
+    if (log->is_sealed)
         return log->files->ops->write(last->file, BYTES_NONE, log->end, /* sync */ true, why);
 
+    /* Append a batch with just the seal. record_finish fills in the checksums. It returns the checksum that a following
+     * batch would need, but none follows in this segment. */
     struct raftlog_batch batch = {0};
     record_put_seal(&batch);
     record_put_end(&batch);
@@ -732,8 +736,9 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
     return ret->index == index ? OK : ERR_CORRUPT;
 }
 
-/* For a move: adds each entry that the slot has in the oldest segment to the count of the chunk (a piece of
- * CHUNK_BYTES) in which it begins. Returns how many of these chunks had no entry before. */
+/* Finds the parts of the oldest segment that a move must read to copy this slot's entries. `chunks` has one counter for
+ * every CHUNK_BYTES of the file, and is shared by all slots of the move. Each entry is counted in the chunk in which it
+ * begins. Returns the number of chunks that have got their first entry; the caller sizes its read buffer from that. */
 static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *slot, struct segment_chunk *chunks)
 {
     size_t new_chunks_count = 0;

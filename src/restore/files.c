@@ -465,9 +465,11 @@ static enum err build_data_dir(struct restore *restore, struct site *site, struc
         err = restore_fill(restore, &stores, site->target, ret, why);
     store_close(stores.result);
 
-    /* If the restore runs as root, the node's user could not open the new files. So give them to site->owner: the owner
-     * of the data directory, or of its nearest existing parent if it was missing. The directories that the restore has
-     * created, from top_new_dir down, need that owner too. */
+    /* If the restore runs as root, the new files belong to root, and the node's user could not open them. So give them
+     * to site->owner, the owner of the data directory.
+     *
+     * If the restore had to create the data directory, top_new_dir is the topmost directory that it has created. That
+     * whole tree then goes to the owner of top_new_dir's parent. */
     if (err == OK && geteuid() == 0 && site->owner.st_uid != 0)
         err = change_owner(site, site->top_new_dir != NULL ? site->top_new_dir : site->unfinished, why);
     if (err == OK)

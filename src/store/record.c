@@ -348,8 +348,8 @@ enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_
     struct channel channel;
     uint32_t slot;
 
-    /* Parse the key first: it has the start of the range, from which deleted_fields computes the end. If both the key
-     * and the value are invalid, the error of the value is returned. */
+    /* The start of the range is stored only in the key. Parse the key first, because deleted_fields needs row.start to
+     * compute the end of the range. */
     bool is_key_valid = key_channel_seq_parse(key, &slot, &channel, &row.start);
     enum err err = decode_row(STORE_DELETED, key, value, deleted_fields, &row);
     if (err != OK)
@@ -508,14 +508,15 @@ static bool are_users_valid(struct bytes users)
     return true;
 }
 
-/* Encodes or decodes the row of a delete job: what it selects, who has asked for it, and how far it has come. The last
- * argument of codec_u8 is the highest valid value, and that of codec_block the greatest valid length. */
+/* Encodes or decodes the row of a delete job: what it selects, who has asked for it, and how far it has come. struct
+ * row_delete_job (rows.h) explains each field. The last argument of codec_u8 is the highest valid value, and that of
+ * codec_block the greatest valid length. */
 static void delete_job_fields(struct codec *codec, void *row)
 {
     struct row_delete_job *job = row;
     CODEC_NUMBERS(codec, &job->changed_index, &job->ended_index);
     codec_u8(codec, &job->state, DELETE_JOB_STATES - 1);
-    codec_block(codec, &job->job, DELETE_TEXT_MAX_BYTES);
+    codec_block(codec, &job->job, DELETE_TEXT_MAX_BYTES); /* the job's id */
     codec_bool(codec, &job->blocks);
     codec_bool(codec, &job->has_blocked);
     codec_bool(codec, &job->erases);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the chunks of an install (chunk.h). The body of an INSTALL frame is a u8 kind, the varints
- * slot, session and term, and then the fields of that kind.
+/* Encodes and decodes the messages (chunks) with which one node copies database rows to another (chunk.h). Each is
+ * the body of an INSTALL frame: a u8 kind, the varints slot, session and term, and then the fields of that kind.
  *
  * A chunk's checksum is the CRC32C of session, term, number, row count, slot (le64, le64, le64, le32, le32), cursor
  * and encoded rows. So the receiver writes exactly the rows that the sender read at this cursor. It refuses a chunk

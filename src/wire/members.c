@@ -133,7 +133,7 @@ static void printable_string_field(struct codec *codec, char *value, size_t size
     codec_check(codec, utf8_is_valid(text) && !utf8_has_control(text));
 }
 
-/* Writes or reads the row of one member. Its name may be empty. */
+/* Writes or reads the row of one member. The name may be empty, because a node that runs alone needs none. */
 static void row_fields(struct codec *codec, struct members_row *row)
 {
     codec_u64(codec, &row->id, WIRE_NODE_ID_MAX);

@@ -195,7 +195,8 @@ void reply_problem_members(struct buf *buf, enum err err, const struct why *why)
     jwrite_member_text(buf, "code", err_slug(shown));
 }
 
-/* Writes the members as text and parses them again, so that only reply_problem_members has to list them. */
+/* reply_problem_members already produces these fields, but as JSON text. Parse that text, instead of listing the fields
+ * a second time. */
 json_t *reply_add_problem(json_t *object, enum err err, const struct why *why)
 {
     struct buf text = BUF_INIT;

@@ -37,7 +37,8 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
 void reply_problem_end(struct request *req);
 /* Writes all members of a problem except request_id into the object that is open in buf. */
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why);
-/* Adds the members of reply_problem_members to a JSON object, and returns that object. */
+/* Adds the description of an error to a JSON object: "type", "title", "status", "detail" and "code". Returns
+ * `object`. */
 struct json_t *reply_add_problem(struct json_t *object, enum err err, const struct why *why);
 /* Replies with the error of a failed call. The problem also names the call's slot, and its leader if that is known. */
 void reply_call_error(struct request *req, const struct node_call *call);

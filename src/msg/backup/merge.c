@@ -316,16 +316,16 @@ static enum err copy_delete_record_if_needed(struct msg_merge *merge, const stru
     return OK;
 }
 
-/* Copies a job from an older source, if a differential backup has left it out and it has not expired. Such a backup
- * normally leaves out the ended jobs that have not changed. */
+/* A differential backup normally leaves out the jobs that had ended before its full backup was made. Given a job from
+ * an older source, this function copies the job if it was left out in this way and has not expired. */
 static enum err copy_job_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct row_delete_job *job = &row->decoded.delete_job;
     const struct floor floor = merge->state.floor;
 
-    /* Skip a job that the newer sources would not have left out: it is already copied, or no longer exists. That is so
-     * for every job if the decider leaves out none. Otherwise it is so for a job that is unfinished, or has changed
-     * after the log index complete_after (backup_has_job). */
+    /* Nothing is missing if the decider includes all jobs. Also, the newer sources always include the unfinished jobs,
+     * and those that have changed after the log index complete_after (backup_has_job). Such a job is either copied
+     * already, or no longer exists. */
     if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
     /* An ended job expires when the floor passes its last change, unless it still blocks a user. Jobs use
@@ -340,9 +340,10 @@ static enum err copy_job_if_needed(struct msg_merge *merge, const struct backup_
     if (err != ERR_NOT_FOUND)
         return merge_check_read(merge, err, why); /* OK if the row is there */
 
-    /* Do not restore a block from a source that is older than the floor. Suppose that the source was made at log index
-     * 100, the user was unblocked at 120, and the floor is 150. The job has then expired, so the newer sources lack it,
-     * just as if it had never changed. The two cases look the same, so only report that the slot may be incomplete. */
+    /* A job that blocks a user may be out of date if its source is older than the floor. Suppose that the source was
+     * made at log index 100, and the floor is 150. The newer sources may lack the job because it has not changed. Or
+     * the user was unblocked at 120, and the job has expired. There is no way to tell, so do not block the user again,
+     * and report that the slot may be incomplete. */
     if (job->blocks && merge->source->scope.index < floor.requested)
         merge->result.lacks_old_records = true;
     else

@@ -148,10 +148,11 @@ static enum err read_successor_first_ms(struct msg_merge *merge, struct undone_c
     return merge_check_read(merge, store_iter_done(iter), why);
 }
 
-/* Sets *ret_may_return to false if someone may have asked to delete this message after its channel was forgotten, and
- * otherwise to true. While the name is unused, such a request leaves no delete record, because a record would contain
- * the forgotten name. Instead it extends the seal, in a row that the slot keeps under a hash of the name (its
- * pseudonym). */
+/* Decides whether a message of a forgotten channel may return. It must not if a client has asked to delete it after the
+ * channel was forgotten.
+ *
+ * The delete log does not show such a request, because a record would reveal the forgotten name. Instead, the slot
+ * notes the request in a row whose key is a hash of the name (its pseudonym). This function checks that row. */
 static enum err check_forgotten_name(struct msg_merge *merge, const struct undone_channel *channel,
                                      const struct backup_row *message, bool *ret_may_return, struct why *why)
 {
@@ -164,10 +165,12 @@ static enum err check_forgotten_name(struct msg_merge *merge, const struct undon
     uint64_t seq = message->decoded.number;
     bool is_sealed = seq <= row.sealed_seq || message->decoded.message.timestamp_ms < row.sealed_ms;
 
-    /* A name can be forgotten, used by a new channel, and forgotten again. Deletes in that second channel may cover
-     * this message too, but their records can no longer be found by the name. So this channel must be the last one
-     * forgotten under its name; the row then has this channel's last seq. forgotten.index is 0 if the record that
-     * forgot the channel is not undone, and then nothing returns either. */
+    /* Two more conditions must hold. First, the undo must take back the forgetting of this channel
+     * (forgotten.index != 0).
+     *
+     * Second, no later channel with the same name may have been forgotten too. Deletes in such a channel could cover
+     * this message, and their records can no longer be found by name. row.last_seq comes from the channel that was
+     * forgotten last, so it must equal this channel's last seq. */
     bool is_last_forgotten = channel->forgotten.index != 0 && row.last_seq == channel->forgotten.last_seq;
     *ret_may_return = is_last_forgotten && !is_sealed;
     return merge_check_read(merge, err, why);
@@ -321,8 +324,9 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
         return OK;
     }
 
-    /* It also stays deleted if a job that is not undone selects it. An ended job no longer has the names that it
-     * selected, so the answer can be uncertain. In that case too, the message stays deleted. */
+    /* The message also stays deleted if a job that is not undone selects it. When a job ends, the user id and channel
+     * id are removed from its row, so it can be uncertain whether the job has selected this message. In doubt, the
+     * message stays deleted. */
     struct sender *sender = NULL;
     const struct row_delete_job *job = NULL;
     bool is_certain = false;
@@ -482,10 +486,10 @@ enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
 
-    /* undo_remove removes only the undone records that undo_survey has found, and the last survey can be out of date if
-     * the sources leave a gap (complete_after > 0). For example, one source has the changes after log index 200, and
-     * the next those up to 180. complete_after then stays at 200, so undo_end_source has not surveyed the records of
-     * the second source. */
+    /* undo_survey searches the restored delete log for the records to undo, and undo_remove removes the records found.
+     * Normally the search has already run, after each source that added records. But it is skipped for a source that
+     * leaves a gap: for example, a source that ends at log index 180 when the newer sources begin at 200. So if the log
+     * is still incomplete (complete_after > 0), search once more. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);

@@ -635,7 +635,9 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
     return is_job_gone ? TASK_JOB_GONE : TASK_USABLE;
 }
 
-/* Called on the loop after task_run. Uses the task's result, or reacts to what has made it unusable. */
+/* Called on the loop when the background thread has finished a task. Uses the task's result, unless the task has
+ * failed, or its job or this node's leadership has ended meanwhile. Setting are_jobs_stale makes the node read the
+ * slot's jobs from the store again. */
 static void task_done(struct node_background_job *background)
 {
     struct task *task = CONTAINER_OF(background, struct task, background);
@@ -650,19 +652,19 @@ static void task_done(struct node_background_job *background)
     case TASK_USABLE:
         task_handlers[task->kind].done(group, task);
         break;
-    case TASK_OBSOLETE:
+    case TASK_OBSOLETE: /* the job has ended while the task ran */
         break;
-    case TASK_JOB_GONE:
+    case TASK_JOB_GONE: /* the store has no such running job */
         job_free(node->delete_jobs, task->job);
         break;
-    case TASK_JOB_DAMAGED:
+    case TASK_JOB_DAMAGED: /* the job has met a damaged row: pause only this job */
         task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS;
         break;
     case TASK_SLOT_UNREADABLE:
         slot->retry_ms = node->now_ms + NODE_SECOND_MS;
         slot->are_jobs_stale = true;
         break;
-    case TASK_OLD_TERM:
+    case TASK_OLD_TERM: /* the leadership under which the task began has ended */
         slot->are_jobs_stale = true;
         break;
     case TASK_FAILED:

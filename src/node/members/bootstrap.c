@@ -269,7 +269,8 @@ static node_id find_blocking_node(const struct node *node, bool *ret_has_data)
 /* Creates the cluster, with all nodes of 'cluster.members' as its members. They must all be connected and blank. */
 static void create_cluster(struct node *node)
 {
-    /* If one of these assertions failed, there could be a second cluster. */
+    /* There must never be two clusters. So only the first node by name creates one, and only if no member of an
+     * existing cluster has connected to it (caller_name is empty). */
     assert(is_first_by_name(node));
     assert(node->membership->growth.caller_name[0] == 0);
     for (uint32_t i = 1; i < node->options.members_count; i++) { /* members[0] is this node */
@@ -284,10 +285,12 @@ static void create_cluster(struct node *node)
     for (uint32_t i = 0; i < first.rows_count; i++)
         (void)change_update_row(node, &first.rows[i]);
 
+    /* Assign the slots to the nodes. */
     bool is_placed = placement_plan(&first, node->options.slot_count);
     assert(is_placed);
 
-    /* The first table is also the current one. join_cluster keeps both, so it needs two copies. */
+    /* In a new cluster, the current table equals the first table. join_cluster moves the contents out of both
+     * arguments, so they must be separate copies. */
     members_copy(&first, &table);
     join_cluster(node, node->options.id, &identity, &first, &table);
     members_done(&first);
@@ -394,8 +397,9 @@ enum err offer_save(struct node *node, struct bytes encoded_identity, struct mem
     if (err != OK)
         return err;
 
-    /* Find this node's row in the newer of the two tables. If no row has both its name and its incarnation,
-     * members_find_named returns a row with just the name, so the data directory must still be checked. */
+    /* The invitation must be for this node's name and data directory. Look for them in the current table, or in the
+     * first table if no current one was sent. members_find_named may return a row in which only the name matches, so
+     * check the data directory separately. */
     uint64_t incarnation = store_identity(node->store)->incarnation;
     const struct members *newest = table->revision > 0 ? table : &received.first;
     const struct members_row *self = members_find_named(newest, node->options.name, incarnation);

@@ -121,8 +121,9 @@ static bool may_have_missed_leader(struct group *group)
     return !slot_lacks_majority(&node->groups[0]);
 }
 
-/* Whether this node's replica of the slot matters for readiness. Normally it does exactly if this node holds the
- * slot. */
+/* Whether this node's replica of the slot must be up to date before the node is ready. That is always so for a slot
+ * that the node holds. From the node's start until it has first caught up, it is also so for a slot that is moving to
+ * or from this node. */
 static bool is_needed_here(const struct group *group)
 {
     const struct node *node = group->node;
@@ -186,7 +187,8 @@ struct node_readiness members_readiness(struct node *node)
      * higher limit, STALE_TICKS, so that the result does not change back and forth. */
     uint64_t max_age_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
 
-    /* A node that is being replaced (superseded) is not a full member either, so it is reported as joining. */
+    /* is_joining stands for any node that is not a full member. That includes a superseded node: one that the cluster
+     * is replacing by a new member with the same name. */
     struct node_readiness ret = {.is_joining = report_if_superseded(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         ret.slots_unled += may_have_missed_leader(&node->groups[slot]);

@@ -377,7 +377,8 @@ bool time_turn(struct node *node)
     uint64_t boot_ms = boot_now(node);
     bool was_known = time_is_known(node);
 
-    /* Ask the other members for their clocks. These frames answer no request, so answered_ms is 0. */
+    /* Send this node's clock to the other members. answered_ms 0 marks the message as a request, to which each member
+     * replies with its own clock. */
     uint64_t interval_ms = time->was_ever_confirmed ? TIME_ASK_MS : TIME_ASK_FIRST_MS;
     bool is_due = time->asked_ms == 0 || boot_ms - time->asked_ms >= interval_ms;
     if (is_due) {
@@ -394,11 +395,12 @@ bool time_turn(struct node *node)
         time->trusted_ms = node_time_ms(node);
     }
 
-    /* node->history is 0 until this node belongs to a cluster. Until then, skip the rules: the node would be a majority
-     * by itself, and would trust its own, possibly wrong clock. joined_ms is set in each such turn, so that it ends up
-     * as the time of joining.
+    /* A node that has not joined a cluster yet (history == 0) skips the rules: it would be a majority by itself, and
+     * would trust its own, possibly wrong clock. It only advances joined_ms, which therefore stops at the time of
+     * joining.
      *
-     * Writes must wait for the first confirmation of the time, so until then the rules run in every turn. */
+     * A member normally applies the rules once per exchange of clocks. Before the time is first confirmed, it applies
+     * them in every turn, because writes are waiting for that confirmation. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
     else if (is_due || is_alarm_cleared || !time->was_ever_confirmed)
