@@ -439,7 +439,8 @@ static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
 }
 
 /* Writes or reads the answer to a client that asks what has changed in one channel: new, edited and deleted messages. A
- * position says how much of the channel the client knows: `start` before this answer, and `next` after it. */
+ * position says how much of the channel the client knows. `start` is its position once it has received `deleted` and
+ * `edited`, and `next` its position after the whole answer. */
 static void change_fields(struct codec *codec, struct msg_change *change)
 {
     codec_err(codec, &change->err);
