@@ -177,6 +177,7 @@ void backup_write_rows(struct backup_writer *writer, struct bytes rows, struct b
     assert(!ZSTD_isError(len) && "out of memory");
     out->len -= bound - len;
 
+    /* The body may contain FRAME_MARK. A reader that searches a damaged file must not mistake it for a header. */
     escape_marks(out, start + HEADER_BYTES);
     end_frame(writer, BACKUP_ROWS, start, out);
 }
@@ -569,6 +570,7 @@ static struct bytes unescape_marks(struct backup_reader *reader, struct bytes bo
 enum err backup_rows(struct backup_reader *reader, const struct backup_frame *frame, struct bytes *ret, struct why *why)
 {
     assert(frame->kind == BACKUP_ROWS);
+    /* Remove the zero bytes that the writer has inserted into the compressed rows (escape_marks). */
     struct bytes body = unescape_marks(reader, body_of(frame->encoded));
 
     /* Zstandard reports an error as a huge size, so the limit refuses that too. */

@@ -130,8 +130,8 @@ bool msg_merge_has_catalog(const struct msg_merge *merge);
 /* Ends the current source: checks that its rows are complete, and writes what was taken from it. `counts` has the
  * totals that the source reports at its end. Pass NULL if the source broke off early, as a truncated backup does.
  * Errors: those of msg_catalog_end
- *         ERR_CONFLICT  options.undo names an edit, an erasure, a part of a job, or a job that is older than the
- *                       delete log */
+ *         ERR_CONFLICT  options.undo asks to take back something that cannot be undone, such as an edit, or a single
+ *                       delete of a job without the rest of the job */
 MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_counts *counts, struct why *why);
 /* Whether an older source could add anything. */
 bool msg_merge_needs_source(const struct msg_merge *merge);

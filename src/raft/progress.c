@@ -120,10 +120,10 @@ bool progress_handle_refusal(struct progress *p, raft_index refused_index, raft_
         if (refused_index <= p->match)
             return false; /* the peer has acknowledged that entry since */
 
-        /* Normally send everything after match again. If the leader has compacted those entries, the peer would need an
-         * install instead. But the hint may show that the peer has more entries than it has acknowledged. For example,
-         * with match 10, base 20 and hint 25, a probe after entry 25 can avoid the install. The hint is of use only if
-         * it is before the entry that the peer has just refused. */
+        /* Normally, go back to the first entry that the peer has not acknowledged. But if the leader has already
+         * removed that entry from its log, going back so far would force an install. In that case use the hint, if it
+         * lies between match and the refused entry. For example, the peer has acknowledged entry 10, the leader's log
+         * begins at 21, and the hint says that the peer may have all entries up to 25: try entry 26. */
         p->next = p->match + 1;
         bool is_next_compacted = p->match < base;
         if (is_next_compacted && hint > p->match && hint < refused_index)

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Passes the sources of one slot to a merge (msg/backup.h), the newest first, and deals with damage in files.
+/* Restores one slot (a shard of the data) from backup files and old data directories. This file reads these sources,
+ * the newest first, skips their damaged parts, and passes their rows to a merge (msg/backup.h).
  *
- * All files are read side by side, one slot at a time, so the log positions of all sources are known before any of
- * their rows are read. Each source is read to its end before the next one begins. So if the deciding source breaks off,
- * the slot can begin again with the others, even if they are pipes.
+ * All files advance together, one slot at a time. A slot's BEGIN frame has its Raft log position, so the sources can be
+ * ordered by age before any rows are read. A file may be a pipe, which can be read only once. So the slot is read from
+ * one source at a time: if the newest source breaks off, the others are still unread, and the slot can start over.
  *
  * Terms: A source is a backup file, or a replica: the copy of the slot in a data directory. The merge builds the new
  * slot from them. The first usable source decides which messages exist; older ones only supply what it lacks. The
@@ -232,8 +233,9 @@ static enum err merge_frame_rows(struct slot_fill *slot, struct file *file, cons
     return OK;
 }
 
-/* Reads the frames of an attempt, up to and including the next valid BEGIN frame, or to the end of the file. Passes
- * their rows to the merge if attempt->feeds_merge is set, and notes in `attempt` how they have ended. */
+/* Reads one copy of the slot (an attempt) from a backup file, and stops after the next valid BEGIN frame or at the end
+ * of the file. Passes the rows to the merge if attempt->feeds_merge is set. Records in `attempt` whether the copy has
+ * its END frame, and the counts in that frame. */
 static enum err read_frames(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     struct backup_frame frame;
@@ -460,8 +462,11 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     if (replica->source != NULL) {
         slot->unread_replica = replica;
 
-        /* The newest file shows whether a later leader may have replaced the replica's uncommitted entries. */
+        /* Decide how much of the replica's Raft log to apply. If a backup file is from a later term, a new leader may
+         * have overwritten the replica's uncommitted entries, so those are left out. */
         slot->replica_end = usable_log_end(replica, newest_unread_file(slot));
+
+        /* The log of the restored slot must begin above the log positions of all sources. */
         raise_highest_pos(slot, replica->last);
     }
 

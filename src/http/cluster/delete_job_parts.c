@@ -83,8 +83,8 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
 {
     assert(part->state < DELETE_JOB_STATES);
 
-    /* One part is kept whole, as job->sample. It supplies what all parts have in common, such as the selector. Some
-     * parts know less of it: an ended part has dropped the names. */
+    /* Fields that describe the whole job, such as the selector, are shown from one part, job->sample. Keep the most
+     * complete part for this. For example, a part that has ended lacks the selector's user and channel names. */
     if (knows_more_than_sample(job, part)) {
         /* The part's strings are freed with the slot's answer, so copy them. */
         job->sample = *part;

@@ -397,12 +397,11 @@ static bool may_have_changed(struct node *node, const struct synced_slot *group)
     return false;
 }
 
-/* Does one group's share of a pass: finds the changes in its channels, and stores them, or an error, in its entries.
- * The changes are allocated in arena.
- *
- * If the group had a READ, as every group has before the first pass, group->call is that call, and the changes come
- * from its answer. Otherwise group->call is NULL, and this node's store is read directly. If the store cannot answer,
- * this function sets group->needs_read_call. The caller then starts a READ, and makes another pass. */
+/* Finds the changes in the requested channels of one slot (`group`). Stores the changes, or an error, in each
+ * channel's entry. The changes are allocated in arena. There are two ways to get them:
+ * - If group->call is set, it is a finished READ call, whose answer has the changes. The first pass always has one.
+ * - Otherwise this node's store is read directly. If the store cannot answer, this function sets
+ *   group->needs_read_call. The caller then starts a READ, and makes another pass. */
 static void read_group(struct request *req, struct sync *sync, struct synced_slot *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* APPEND: stores messages and gives each its seq.
+/* Applies the command APPEND, which adds messages to the end of channels and gives each message its number (seq).
  *
- * An entry has one or more parts. Each part has messages for one channel. All changes of an entry must be in
- * one batch, so it is applied in two phases:
+ * The command comes in one entry of the Raft log, and has one or more parts. Each part has messages for one channel.
+ * All changes of the entry must reach the store in one atomic write (a batch), so it is applied in two phases:
  *
  *   look_up_all  reads each part's head, and the dedup rows of all messages with a client_msg_no. A read may
  *                first have to write the open batch, so no change of this entry may be in that batch yet.
@@ -21,8 +21,10 @@
  *   4. USER_BLOCKED if the sender is blocked (users.c). An imported message becomes a hole (a deleted seq) instead.
  *   5. The message is stored.
  *
- * The payload of a withheld message is missing (withhold.c), so any known client_msg_no makes it a retry. If the reason
- * to withhold it is gone, all messages of the command fail with BUSY.
+ * If the leader expects that a message will not be stored, for example because its sender is blocked, it *withholds*
+ * the payload from the log (withhold.c). Case 1 then cannot compare payloads, so a known client_msg_no always counts as
+ * a retry. If the message could be stored after all (the block was lifted), all messages of the command fail with BUSY,
+ * and the client sends them again.
  *
  * In an atomic command, one error prevents all messages from being stored. The others then fail with
  * BATCH_FAILED, except duplicates of stored messages, which keep their result.
@@ -85,8 +87,9 @@ static bool has_client_msg_no(const struct message_body *message)
     return message->client_msg_no.len != 0;
 }
 
-/* Sizes a zeroed plan. The counts let later steps skip work: an append without a client_msg_no needs no search for one,
- * and an append without originals needs none of the checks of an import. */
+/* Begins to fill in *plan, the zeroed working state for one APPEND. Counts the messages, and those with a
+ * client_msg_no: if there are none, the search for retries is skipped later. For an import, also allocates
+ * originals_found, in which look_up_all will store what it reads for each message. */
 static void plan_init(const struct command_append *append, struct arena *arena, struct append_plan *plan)
 {
     bool has_originals = false;
@@ -273,9 +276,10 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     struct row_deleted *tail = &plan->originals_found[position].tail;
     assert(part->condition_err == OK);
 
-    /* If the channel ends with a deleted range, the hole must extend it. look_up_all has read that range into *tail.
-     * But if this entry has already added a hole to the channel, *tail is out of date, and the range of that hole
-     * replaces it. map_put_u64 returns that range, and registers `tail`, which is updated below, for the next hole. */
+    /* Adjacent deleted ranges share one row, so delete_add_hole needs *tail, the deleted range at the channel's end,
+     * and extends it. *tail was read before this entry made any change, so it is outdated if the entry has already
+     * added a hole to the channel. For that case, plan->latest_tails points to each channel's current tail.
+     * map_put_u64 returns the value that it replaces. */
     const struct row_deleted *earlier_hole_tail = map_put_u64(plan->latest_tails, (uintptr_t)head, tail);
     if (earlier_hole_tail != NULL)
         *tail = *earlier_hole_tail;
@@ -566,7 +570,7 @@ static bool passes_atomic_checks(const struct entry *entry, const struct append_
     const struct command_append *append = &entry->command->append;
     bool is_valid = true;
     uint32_t position = 0;
-    /* The client_msg_nos of the messages checked so far. With only one in the command, none can be repeated. */
+    /* `seen` finds a client_msg_no that occurs twice in this command. */
     struct map *seen = plan->client_msg_no_count > 1 ? map_new() : NULL;
 
     for (uint32_t p = 0; p < append->parts_count; p++) {
@@ -580,9 +584,10 @@ static bool passes_atomic_checks(const struct entry *entry, const struct append_
             const struct command_original *original = original_of(part, m);
             struct msg_append_result *result = &plan->results[position];
 
-            /* Check the cases 1 to 3 at the top of this file. A retry of a stored message succeeds without further
-             * checks. check_original sets result->err itself. If all is well, last_ms becomes the timestamp that the
-             * message would get, because the next message must not be earlier. */
+            /* A retry of a stored message needs only the same payload. A new message must not reuse a client_msg_no,
+             * must meet its part's conditions, and, if imported, needs a valid seq and time (check_original, which sets
+             * result->err itself). last_ms follows the timestamps that the messages would get, because an imported time
+             * must not be earlier than that of the message before. */
             if (hit != NULL && hit->found)
                 result->err = hit->has_other_payload ? ERR_CLIENT_MSG_NO_REUSED : OK;
             else if (hit != NULL && seen != NULL && is_reused_in_command(seen, hit->id, message))

@@ -416,9 +416,10 @@ struct edits {
  * delete, by lowering *ranges_count and perhaps the end of the last range. A later command deletes the rest. */
 MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
                              uint32_t steps_max, struct edits *ret, struct why *why);
-/* Completes a delete for its edited messages up to last_seq. The delete has subtracted only their first versions from
- * the digest and the channel's size. This subtracts their excess too, and removes them from the index of edited
- * messages. Returns the excess in bytes, which wraps around if the edits had shortened the messages. */
+/* Corrects the slot's digest and the channel's size when edited messages are deleted. The delete subtracts only the
+ * hash and size that each message had before any edit. For the messages in `edits` up to last_seq, this function
+ * subtracts the rest, the "excess": 20 bytes for a message that has grown from 100 to 120. It also removes them from
+ * the index of edited messages. Returns the total excess in bytes; a negative total wraps around. */
 uint64_t edits_apply_delete(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
                             uint64_t last_seq);
 /* forget.c. After forget_apply, the open batch must be written before the next entry is applied. */

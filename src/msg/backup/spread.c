@@ -130,9 +130,9 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     assert(old == NULL || old->state == DELETE_JOB_RUNNING || row.state == old->state);
     assert_in_tests(old == NULL || old->blocks || !row.blocks);
 
-    /* Normally a command in the slot's log changes a job, and the row stores the index of that command. A restore runs
-     * no commands, so it uses up the next index itself. The index at which a job begins, log_index, is the key of its
-     * row. */
+    /* A job's row records the log indexes of the commands that began the job (log_index) and last changed it
+     * (changed_index). A restore runs no commands, so it counts this change as if it were the next command in the log.
+     * log_index is the key of the row, so each new job needs an index of its own. */
     struct hash128 *digest = &spread->applied.digest;
     spread->applied.index++;
     row.changed_index = spread->applied.index;
@@ -142,7 +142,8 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     else
         *digest = hash128_sub(*digest, row_delete_job_hash(spread->slot, old));
 
-    /* If the job has ended, note when, unless the row already says so. Also remove the names from its selection. */
+    /* The row of an ended job records when the job ended, and no longer names the users and channels whose messages
+     * were deleted. */
     if (row.state != DELETE_JOB_RUNNING) {
         if (row.ended_index == 0)
             row.ended_index = row.changed_index;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The wire format of forwarded admin calls and their results (admin_codec.h). Each *_fields function both encodes
- * and decodes its value, depending on the codec (base/codec.h).
+/* When a node forwards an admin call to another node, such as a slot's leader, this file converts the call and its
+ * result to bytes and back. Each *_fields function both encodes and decodes, depending on the codec (base/codec.h).
  *
  * An *admin call* is any call to a node except a command or a read: a request of an operator, or of another node.
  * A *slot* is a shard of the data, and a *replica* is one node's copy of it.
@@ -47,7 +47,7 @@ static void argument_fields(struct codec *codec, struct node_call *call)
     case NODE_CALL_PLACEMENT:
     case NODE_CALL_ANNOUNCE:
     case NODE_CALL_JOB:
-        /* These have no arguments to encode. The `node` of a JOB is the receiver of the request. */
+        /* These have no arguments, or carry them in call->command, which the caller encodes. */
         break;
     case NODE_CALL_COMMAND:
     case NODE_CALL_READ:

@@ -443,9 +443,11 @@ static void take_snapshot_done(struct node_background_job *job)
         return;
     }
 
+    /* The leader regularly compares the replicas' data (checks/digest.c). on_offer keeps the peer out of the
+     * current comparison, because its rows are about to be replaced. */
     session->state = SESSION_OFFERED;
-    node->catchup->on_offer(group, session->peer); /* makes checks/digest.c ignore the peer's old rows */
-    session->heard_ms = node->now_ms;              /* starts the timeout for the first FETCH */
+    node->catchup->on_offer(group, session->peer);
+    session->heard_ms = node->now_ms; /* starts the timeout for the first FETCH */
 
     /* For the log and the metrics, record why a full install was ordered. If sender_order_install was called for this
      * peer, use the reason that it was given. Otherwise the core has ordered it, as happens after a failed delta. */
@@ -724,10 +726,10 @@ static void session_handle_fetch(struct session *session, const struct chunk_fet
         return;
     }
 
-    /* Have start_next_chunk continue at the peer's cursor if the session is at another place. After a lost chunk, that
-     * is a step back. It is a step forward if the peer asks for a later chunk than the session would read next. The
-     * same holds if the session is still at the first row, but the peer has a cursor: an empty cursor means the first
-     * row, so the peer has some rows already. */
+    /* In three cases, the session must move to the peer's cursor before it reads on. start_next_chunk does the seek.
+     * - A chunk was lost, and must be read again.
+     * - The peer is ahead: for example, the session went back for chunks that seemed lost, but they did arrive.
+     * - The session is at the first row, but the peer has some rows already, as its non-empty cursor shows. */
     bool is_peer_ahead = fetch->number > session->next_chunk;
     bool peer_resumes_copy = session->next_chunk == 0 && fetch->cursor.len != 0;
     if (is_repeat || is_peer_ahead || peer_resumes_copy) {

@@ -235,11 +235,13 @@ static void start_queued_job(struct node *node)
     struct check_jobs *checks = node->check_jobs;
     char id[NODE_JOB_ID_BYTES];
     int64_t slot = JOBS_NO_SLOT;
+
+    /* Whoever queues a check sets must_poll_queue. */
     if (!atomic_exchange(&checks->must_poll_queue, false))
         return;
 
-    /* Clear is_queued_job_periodic before jobs_begin, which fails if the job was cancelled while queued. Otherwise a
-     * client's next job would be taken for a periodic one. */
+    /* If the queued job was cancelled, jobs_begin fails. is_queued_job_periodic must be cleared in that case too, or
+     * the next job that a client queues would count as periodic. */
     bool is_periodic = checks->is_queued_job_periodic;
     checks->is_queued_job_periodic = false;
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
