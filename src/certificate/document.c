@@ -354,8 +354,9 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
     put_sentence(out, "The name of a user remains while any block of that user exists.");
 
     /* Deleting messages normally leaves the names of their channels in the files. A job with the option forget_channels
-     * also removes the names of the channels that it empties. It can miss a channel from which the user's messages were
-     * deleted earlier, for example if the history of deletes (the delete log) no longer has that delete. */
+     * also removes the names of empty channels. It finds a user's channels in an index of who has written where, so it
+     * misses a channel whose index entry is already gone. The sentence names the two causes: an earlier job has removed
+     * the entry, or the entry has expired with the history of the user's deleted messages (the delete log). */
     if (job != NULL && job->selection.forget_channels)
         put_sentence(out, "The names of channels that still have messages remain, and of those in which the user wrote "
                           "only before an earlier job, or only messages whose deletes have left the delete log.");

@@ -296,9 +296,9 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
         if (run->damage != NULL) /* the replica halts, so there is nothing to compare */
             run->wants_digest = false;
 
-        /* A run's digest must describe the slot's rows at the end of that run. Recording it writes the open batch, so
-         * run_apply_part normally does that after all runs. That is too late if the next run changes the same slot, so
-         * record it now. This is harmless for a run without wants_digest, whose digest is never read. */
+        /* A run's digest must describe the slot's rows at the end of that run. Normally run_apply_part records the
+         * digests after all runs, so that the open batch is written only once. But if the next run changes the same
+         * slot, this run's digest must be recorded before that change. */
         bool has_next_run_of_slot = r + 1 < job->apply.runs_count && job->apply.runs[r + 1].slot == run->slot;
         if (err == OK && has_next_run_of_slot && !is_stopped)
             err = record_digest(node, run, why);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Read-only queries of a group's state, for the driver and for status reports.
+/* Lets the rest of the node read the state of Raft: who leads, how far the log is committed, and how far each peer is.
  *
  * Terms:
  * - A group (struct raft) is this node's part in the Raft consensus of one slot, which is a shard of the data.

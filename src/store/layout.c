@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds and parses the keys of all families. A key_* function builds a key in *ret, and a key_*_parse function
- * returns false for a malformed key. Numbers are big-endian (be16, be64), so that keys sort by number. README.md has
- * a table of the formats.
+/* Builds and parses the keys under which rows are stored in the key-value database. A key_* function builds a key in
+ * *ret, and a key_*_parse function returns false for a malformed key. Numbers are big-endian (be16, be64), so that keys
+ * sort by number. README.md has a table of the formats.
  *
  * Terms:
  * - A *family* is a kind of rows with a key space of its own.

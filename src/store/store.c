@@ -494,7 +494,8 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
  * 9. If only 1-7 were synced, the check passes, and rocks_accept_wal cuts the log after 7. If 8 was synced too, the
  * check fails, and no file changes.
  *
- * If the check passes although the log was damaged or missing, *ret_is_intact is set to false. */
+ * Damage that loses no synced batch is not an error, because the lost changes are applied again from the Raft log.
+ * *ret_is_intact is then set to false, so that the node can log a warning. */
 static enum err check_and_cut_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
                                   struct why *why)
 {
@@ -813,8 +814,9 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
                        "move the directory aside and run it again",
                        options->dir);
 
-    /* Check the write-ahead log first, because an open for writing consumes and deletes it. A read-only open leaves it
-     * unchanged. */
+    /* An open for writing replays the write-ahead log and deletes it, so check the log first. The loss of a synced
+     * batch is an error. Other damage is normal after a crash: it only clears is_wal_intact, so that the node can log a
+     * warning. */
     bool is_wal_intact = true;
     enum err err = options->read_only ? OK : prepare_wal(options, &is_wal_intact, why);
     if (err == OK)

@@ -492,8 +492,8 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
 /* Parses a value of any kind, after optional white space. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    /* Limit the recursion. The limit is JVALUE_MAX_DEPTH. Only a reply of the server may be deeper (node_depth is
-     * JVALUE_REPLY_DEPTH), because it wraps the JSON of requests. The error always names the limit for requests. */
+    /* Limit the recursion, normally to JVALUE_MAX_DEPTH. A client that parses a reply of the server raises the limit
+     * with a higher node_depth, because a reply can have a payload of the maximum depth inside objects of its own. */
     uint32_t depth_max = MAX(p->node_depth, (uint32_t)JVALUE_MAX_DEPTH);
     if (depth > depth_max)
         return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);

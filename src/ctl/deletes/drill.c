@@ -495,7 +495,8 @@ static int erase_versions(struct drill *drill)
      * Raft logs, which must disappear too. */
     uint64_t unused_ms;
     int code = send_batch(drill, /* first */ 0, /* count */ 1, /* expected_accepted */ 1, &unused_ms);
-    /* The edit sets drill->last_delete_id. Once that delete has a certificate, the old versions must be gone. */
+    /* The server records an edit as a delete of the old payload, and edit_first_message saves the id of that delete in
+     * drill->last_delete_id. Once the delete has a certificate, the old versions must be gone. */
     if (code == CTL_OK)
         code = edit_first_message(drill, /* current_version */ 2, /* erases */ true, bytes_of_string("edited"));
     if (code == CTL_OK)

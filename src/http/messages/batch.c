@@ -490,13 +490,13 @@ static void reply_after_commands(struct request *req)
     if (req->calls_count == 1)
         reply_set_applied_header(req, req->calls[0].applied_index);
 
-    /* The reply is a single error if all commands have failed, or any message of an atomic batch. Otherwise it lists
-     * the result of each message. */
+    /* The reply is a single error in two cases: all commands have failed, or the batch is atomic and one of its
+     * messages has failed. Otherwise the reply lists the result of each message. */
     bool is_refused = refuse_if_all_calls_failed(req);
     if (!is_refused && batch->is_atomic)
         is_refused = refuse_if_any_failed(req, batch);
     if (!is_refused) {
-        if (batch->is_atomic) /* only atomic batches support If-Match, which takes this ETag */
+        if (batch->is_atomic) /* the ETag is for the client's next If-Match, which only atomic batches support */
             set_etag(req, batch);
         reply_results(req, batch);
     }

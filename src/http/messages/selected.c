@@ -216,7 +216,7 @@ static struct bytes string_or_none(const struct jvalue *value)
     return value != NULL && value->kind == JVALUE_STRING ? value->string : BYTES_NONE;
 }
 
-/* Reads the selector and the options of a delete into *ret. A salt of the client is stored in the request's state. */
+/* Reads the selector and the options of a delete into *ret. If the body has a salt, stores it in req->state. */
 static enum err read_body(struct request *req, struct command_delete_job *ret, bool *ret_dry_run, struct why *why)
 {
     const struct jvalue *body;
@@ -234,6 +234,8 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
     if (err != OK)
         return err;
 
+    /* A client chooses the salt itself so that a retry of its request gets the same job id. That works only if "before"
+     * is an absolute time, not one like "-30d", so accept_client_salt checks both values. */
     const struct jvalue *salt = jvalue_find(body, "salt");
     if (salt == NULL)
         return OK;

@@ -7,8 +7,9 @@
 #include "text/jvalue.h"
 #include "http/request/request.h"
 
-/* Parses the body, which must be an object with only the members that req->route allows. The tree has three levels,
- * enough for the members of objects in a list; deeper values stay unparsed. *ret_object is NULL if there is no body.
+/* Parses the body, which must be an object with only the members that req->route allows. *ret_object is NULL if there
+ * is no body. The tree goes three levels deep, as far as X in {"list": [{"key": X}]}. If X is an object or an array, it
+ * is validated, but available only as text.
  * Errors: ERR_BAD_JSON, ERR_TOO_LARGE, and those of json_fields_check */
 MUST_USE enum err json_fields_parse(struct request *req, const struct jvalue **ret_object, struct why *why);
 /* Checks that an object has no unknown and no null members. Ignoring them would be dangerous: with a misspelt name or

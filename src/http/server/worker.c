@@ -68,9 +68,9 @@ static struct list *wait_for_first(struct worker_pool *pool)
         if (first != NULL && may_begin_handler(pool))
             return first;
 
-        /* The queue is empty, or too many handlers are runnable. A new request is signalled, but nothing signals that a
-         * handler has begun to wait for the disk. So in the second case, one thread checks again every POLL_MS. The
-         * others sleep until they are signalled. */
+        /* If the queue is empty, sleep until a new request is signalled. Otherwise too many threads are runnable. That
+         * can change without a signal, for example when one of them blocks on the disk. So one waiting thread checks
+         * again every POLL_MS, while the others sleep until they are signalled. */
         if (first == NULL || pool->has_polling_thread) {
             cond_wait(&pool->changed, &pool->lock);
         } else {
@@ -191,8 +191,9 @@ void worker_remove_overdue(struct worker_pool *pool, uint64_t max_wait_ms, struc
     LIST_EACH (item, &pool->requests) {
         const struct exchange *ex = request_at(item);
 
-        /* A 503 promises that nothing was done, so skip a request that may have changed data. Skip a stream too: it has
-         * already sent its status. In this queue, only streams have another stage than REQUEST_ON_WORKER. */
+        /* A 503 promises that nothing was done, so skip a request for which an earlier handler has started a write.
+         * Skip a stream too: it has already sent its status. All queued requests except streams have the stage
+         * REQUEST_ON_WORKER. */
         bool is_stream = ex->stage != REQUEST_ON_WORKER;
         if (!is_stream && !ex->has_written && now_ms >= ex->worker_since_ms + max_wait_ms) {
             list_remove(item);

@@ -21,8 +21,8 @@ MUST_USE enum err wukong_parse(struct request *req, const struct jvalue **ret, s
  * result is in arena, or is id. */
 struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, struct arena *arena);
 /* Sets req->channel and req->slot from the members channel_id and channel_type of a JSON body, and checks the client's
- * access. The member uid_member names the acting user, such as "from_uid": the id of a conversation of two users
- * depends on it.
+ * access. In a conversation of two users, channel_id names only the other user, so the client's own uid is needed too.
+ * uid_member is the JSON key that has this uid, such as "from_uid".
  * Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
 MUST_USE enum err wukong_read_body_channel(struct request *req, const struct jvalue *object, const char *uid_member,
                                            struct why *why);

@@ -185,8 +185,9 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
     uint32_t newest = slot->state.generations_count - 1;
     struct dedup_ids *ids = slot->ids[newest];
     if (ids == NULL) {
-        /* Create the set only with the generation's first row: a later one would lack ids, and so hide retries. A
-         * generation can do without a set; its lookups then read the store. */
+        /* Create the set only with the generation's first row. A set that is created later would lack the earlier ids,
+         * so retries of those sends would be stored as new messages. Having no set is safe: lookups then read the
+         * store. */
         bool is_first = slot->state.generations[newest].rows == 0;
         if (!is_first || !try_make_room(msg, slot, CELLS_MIN, size_of_set(CELLS_MIN)))
             return;

@@ -123,11 +123,14 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     msg->batch_no++;
     dedup_clear_fresh(msg);
 
-    /* Readers on other threads combine heads with rows, so they must see the new heads no later than the new rows.
-     * expiry_publish tells the leader which channels to check for expired messages, so it follows the write. */
+    /* Make the changed heads visible to other threads before the rows are written. Otherwise a reader could see a new
+     * message in the store, but still get the channel's old last seq from the cache. */
     heads_publish(msg);
     enum err err = store_write(msg->store, msg->batch, /* sync */ false, why);
     msg->batch_count_after_last_entry = 0;
+
+    /* Tell the leader which channels to check for expired messages. The checks read the store, so the rows must be
+     * written first. */
     expiry_publish(msg);
     return err;
 }
@@ -201,8 +204,11 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }
 
-/* Returns whether the command names a channel that does not exist. The channel may have been forgotten, so the caller
- * then requests a purge to get the name out of the Raft log. Returns false for commands that request their own purges.
+/* Returns whether the command names a channel that does not exist. Always returns false for the kinds of commands that
+ * request their own purges.
+ *
+ * The name of a forgotten channel must disappear from all files. But a later command for that channel, such as a
+ * DELETE, writes the name into the Raft log again. So the caller requests a purge if this function returns true.
  *
  * Call it right after the command is applied. Applying has cached the heads of the command's channels, so head_is_known
  * tells whether they exist. */

@@ -435,9 +435,9 @@ static bool may_have_deletes_or_edits(const struct changes_lookup *lookup)
     return row->deleted_count + row->edited_count > 0 && row->log_index > lookup->position.index;
 }
 
-/* Adds the deletes and edits for which the delete log has no record under the channel's name: those up to its floor,
- * and those of a forgotten channel. Sets change->more if this needs another query. Otherwise the delete log has all
- * that the reader still lacks. */
+/* Adds to the answer the deletes and edits that the caller will not find in the delete log. There are two kinds: old
+ * ones whose records were removed, and those of a forgotten channel, whose records cannot be found by name. Sets
+ * change->more if the reader must ask again to get all of them. */
 static enum err add_changes_without_records(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
@@ -456,8 +456,9 @@ static enum err add_changes_without_records(struct changes_lookup *lookup, struc
     if (err != OK || lookup->change->more || !may_have_deletes_or_edits(lookup))
         return err;
 
-    /* A scan can take many queries, and leaves the reader at the log index at which it began. If the floor has passed
-     * that index meanwhile, records may be missing again. Set `more`, so that the next query starts another scan. */
+    /* The scan is complete, but may have taken many queries. Say it began when the slot was at log index 100. The
+     * reader is then at 100, and needs the records after that. If the floor has risen to 120 meanwhile, some of those
+     * records may be gone too. Set `more`, so that the next query starts another scan. */
     if (lookup->state.floor.index > lookup->position.index) {
         lookup->change->more = true;
         return OK;
@@ -682,7 +683,9 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
         return OK;
     }
 
-    /* Begin with an empty answer that leaves the reader where it is, and clear the state of the previous reader. */
+    /* Begin with an empty answer that leaves the reader where it is. (`start` is the reader's position after the
+     * answer's edits and deleted ranges, and `next` its position after the whole answer.) All readers of the query
+     * share `lookup`, so clear what the previous reader has left there. */
     *ret = (struct msg_change){.start = *given, .next = *given};
     lookup->change = ret;
     lookup->deleted = lookup->covered_by_records = (struct range_list){0};

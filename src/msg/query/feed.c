@@ -509,11 +509,11 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
     const uint64_t *used_numbers = (const void *)list.data;
     size_t used_count = list.len / sizeof(*used_numbers);
     /* Each used number ends at most one gap, so a limit on the numbers also limits the gaps that this query sends. */
-    size_t batch_count = MIN(used_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
+    size_t taken_count = MIN(used_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
 
-    struct range *gaps = arena_alloc(walk->arena, batch_count * sizeof(*gaps));
+    struct range *gaps = arena_alloc(walk->arena, taken_count * sizeof(*gaps));
     uint32_t gaps_count = 0;
-    for (size_t i = 0; i < batch_count; i++) {
+    for (size_t i = 0; i < taken_count; i++) {
         if (used_numbers[i] > scan->last_item + 1)
             gaps[gaps_count++] = (struct range){scan->last_item + 1, used_numbers[i] - 1};
         scan->last_item = MAX(scan->last_item, used_numbers[i]);
@@ -521,7 +521,7 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 
     if (gaps_count > 0)
         add_event(walk, (struct feed_event){.kind = FEED_FORGET, .ranges = gaps, .ranges_count = gaps_count});
-    if (batch_count == used_count)
+    if (taken_count == used_count) /* all gaps are sent, which ends the scan */
         begin_phase(walk, FEED_NO_SCAN);
     buf_done(&list);
     return err;

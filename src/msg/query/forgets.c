@@ -213,9 +213,9 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
             continue;
         }
 
-        /* A command removes the user rows of the users that it names. A channel with too many users needs several
-         * commands, each from a new plan. Those plans find the channel through the row of selected_user, so only the
-         * final command may remove that row. */
+        /* A command removes the user rows of candidate->users, a list that does not yet include selected_user. If the
+         * channel has too many users for one command (has_more_users), a later plan must find the channel again, and
+         * needs the row of selected_user for that. So add this user only to the channel's final command. */
         if (candidate->selected_user.len > 0 && !candidate->has_more_users)
             add_user(planner->arena, candidate, candidate->selected_user);
         commands[ret->count++] = (struct command_forget){.channel = candidate->channel,

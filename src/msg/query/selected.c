@@ -102,8 +102,9 @@ static bool add_seq_to_ranges(struct selected_search *walk, struct msg_selected_
     return true;
 }
 
-/* Adds a selected message to the channel's answer. Returns false, and adds nothing, if the channel cannot take
- * another range. */
+/* Counts a selected message in the channel's answer. Depending on query->wants, also adds its seq to the ranges of seqs
+ * to delete, or copies the whole message. Returns false, and adds nothing, if the seq would need more ranges than one
+ * delete command can have. */
 static bool add_message(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq,
                         const struct row_message *row)
 {
@@ -267,7 +268,8 @@ static struct channel copy_iter_channel(const struct selected_search *walk, cons
     return (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
 }
 
-/* Visits the channels after query->next that match the selection's type and id or prefix. */
+/* Searches the channels after query->next that match the selection's channel type, and its channel id or prefix. A
+ * damaged channel row is skipped if the query has skips_damaged, and is an error otherwise. */
 static enum err walk_all_channels(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
@@ -446,7 +448,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     if (err == OK)
         err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL); /* for legal holds */
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
-        err = read_is_blocked(&walk); /* the counts also say whether a single selected user is blocked */
+        err = read_is_blocked(&walk); /* if exactly one user is selected: is that user forbidden to send? */
     if (err == OK)
         err = walk_channels(&walk);
     store_snapshot_free(msg->store, snapshot);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader's side of an install (also called a catch-up). A session sends one slot to one peer.
+/* Sends a leader's stored data to a replica (the peer) that is too far behind to catch up from the Raft log. This is
+ * called an install, or a catch-up. A session sends one slot to one peer.
  *
  * A session takes one snapshot of the store, at the applied index T. It sends a delta if the delete log reaches back
  * to the peer's applied index and the delta is less than half the size of the full state. Otherwise it sends the
@@ -662,14 +663,15 @@ static void read_chunk_done(struct node_background_job *job)
     start_next_chunk(session); /* does nothing after the last chunk */
 }
 
-/* Starts the job that reads the next chunk, after a seek if the peer has asked for one. Does nothing while a job
- * is running, if no chunk is left, or if the peer or the rate limit allows no further chunk now. */
+/* Starts the job that reads the next chunk for the peer. Does nothing while a job is running, if no chunk is left, or
+ * if the peer or the rate limit allows no further chunk now. */
 static void start_next_chunk(struct session *session)
 {
     struct node *node = session->group->node;
     if (session->is_job_running || session->state != SESSION_STREAMING)
         return;
 
+    /* The peer has asked to continue at another chunk, for example at one that was lost. */
     if (session->must_seek) {
         session->must_seek = false;
         session->has_read_all = false;

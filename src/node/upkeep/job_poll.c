@@ -86,8 +86,9 @@ static void end_poll(struct job_poll *poll)
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         struct polled_jobs *jobs = &poll->slots[slot];
 
-        /* If this poll covers more of the slot's jobs than the last one, let the slot try to remove them without
-         * waiting for its next periodic check. */
+        /* in_running_poll and in_last_poll are log indexes: a poll covers the slot's jobs that last changed at or
+         * before its index. If this poll reaches further than the previous poll, more jobs may now be removable. Let
+         * the slot check that without waiting for its next periodic check. */
         if (jobs->in_running_poll > jobs->in_last_poll)
             delete_log_check_soon(&node->groups[slot]);
         jobs->in_last_poll = jobs->in_running_poll;
