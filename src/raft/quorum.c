@@ -29,8 +29,9 @@ uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_inde
     return sorted[count / 2];
 }
 
-/* Returns the result of a vote among one list of voters. It is lost as soon as too few voters are left for a
- * majority. An empty list wins, so that it does not affect the result of quorum_vote. */
+/* Returns the result of a vote among one list of voters. The vote is lost as soon as too few voters are left for a
+ * majority. An empty list gives QUORUM_WON, because quorum_vote requires a win in both lists of a configuration, and
+ * voters_old is empty unless the voters are changing. */
 enum quorum_vote quorum_majority_vote(const node_id *voters, uint8_t count, quorum_ballot_of *ballot_of,
                                       const void *arg)
 {

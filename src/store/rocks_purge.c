@@ -399,8 +399,7 @@ static enum err rewrite_tables(struct rocks *rocks, struct store_purge *purge, e
 {
     uint64_t errors_before = rocks_background_errors(rocks);
     *ret = CLEAN_NOT_YET;
-    /* Choose the sizes of the tables that the compactions will write. A purge without ranges only replaces the
-     * write-ahead log, and compacts nothing. */
+    /* If there are ranges of keys to compact, choose the sizes of the tables that the compactions will write. */
     if (purge->ranges_count > 0)
         rocks_levels_begin_purge(rocks, purge->takes_steps);
 

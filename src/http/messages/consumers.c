@@ -492,7 +492,7 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     struct consumer *stated = &state->command.stated;
     struct feed_cursor cursor;
     struct bytes encoded;
-    stated->cluster = state->cluster;       /* stored with the consumer even if the PUT has no cursor */
+    stated->cluster = state->cluster;       /* the id of this node's cluster; a restore changes it */
     state->cursor_origin = FEED_FROM_START; /* for a PUT without a cursor */
     if (state->cluster == 0)
         return why_set(why, ERR_STARTING, "this node is in no cluster yet");

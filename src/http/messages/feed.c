@@ -314,7 +314,7 @@ static enum err write_batch(struct request *req, struct feed *feed, const struct
 
     if (err == OK)
         advance_past_batch(feed, call, &batch);
-    else if (call->err != OK) /* the slot is unavailable: pause for longer with each failure */
+    else if (call->err != OK) /* the READ has failed: pause for its timeout, which grows with each failure */
         mark_unavailable(feed, call->slot, /* pause_ms */ read_timeout_ms(req, &feed->lanes[call->slot]));
     else /* the READ has succeeded, but getting the batch has failed */
         mark_unavailable(feed, call->slot, /* pause_ms */ READ_TIMEOUT_STEP_MS);
@@ -596,8 +596,7 @@ static void check_slots(struct request *req)
     struct feed *feed = req->state;
     struct why why = {.err = OK};
 
-    /* Take the answers of the previous group, if there was one. An error is reported below, before any new READ
-     * starts. */
+    /* Check the answers to the previous group of READs. The first call has none. */
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < feed->calls_count; i++)
         err = init_lane_from_check(req, feed, &feed->calls[i], &why);

@@ -541,11 +541,11 @@ static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *
     return OK;
 }
 
-/* Applies a command to the existing job `old`, and writes the job's row if it changes. By the command's step:
- * - END and END_HELD end a running job.
- * - CANCEL ends a running job too. It also clears blocks, is_partial and awaits_lift, even in an ended job.
- * - UNBLOCK clears `blocks`: the job no longer blocks its user.
- * - SPREAD clears is_partial: the job has now begun in all slots. */
+/* Applies a command to the existing job `old`, and writes the job's row if it changes. The steps END, END_HELD and
+ * CANCEL end a running job. A command can also clear these flags, even in an ended job:
+ * - blocks: new messages of the job's user are refused. UNBLOCK and CANCEL clear it.
+ * - is_partial: the job may not have begun in all slots yet. SPREAD and CANCEL clear it.
+ * - awaits_lift: the job must be repeated after a legal hold is lifted. CANCEL clears it. */
 static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                            const struct row_delete_job *old, struct why *why)
 {
@@ -554,7 +554,6 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     row.state = (uint8_t)next_state(old->state, step);
     row.blocks = old->blocks && step != DELETE_JOB_CANCEL && step != DELETE_JOB_UNBLOCK;
     row.is_partial = old->is_partial && step != DELETE_JOB_SPREAD && step != DELETE_JOB_CANCEL;
-    /* awaits_lift marks a job that must be repeated after a legal hold is lifted. */
     row.awaits_lift = old->awaits_lift && step != DELETE_JOB_CANCEL;
 
     bool ends = row.state != old->state;

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Applies DROP_SENDERS, which removes the rows of users who have no message left in a channel from the index of users
- * (users.c). The leader finds them with a sweep (msg/sweep.h).
+ * Removes the record that a user has written in a channel (a "user row"), once the user has no message left there. The
+ * Raft leader searches for such users (msg/sweep.h), and lists them in a DROP_SENDERS command, which this file applies.
  *
- * A row cannot go with its last message, because two things still need it:
+ * The row cannot be removed together with the user's last message, because two things still need the row:
  *
  * - A job finds the channels of a user through these rows, and its certificate also covers what was deleted there
  *   before. So a row stays until all nodes have purged those deletes.
@@ -15,7 +15,7 @@
  * its own log index: all deletes of the user's messages are older than that. A later command removes the row, once all
  * older deletes of the channel are dropped and purged. A new message of the user clears the mark.
  *
- * The leader vouches only for the messages up to the seq in the command. All other conditions are tested here.
+ * The leader checks that the users have no message up to the seq in the command. This file checks everything else.
  *
  * Terms:
  * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
@@ -63,10 +63,11 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 
 enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
 {
-    /* The command FORGET removes an empty channel in steps. If it has begun here, it has taken the channel's name out
-     * of the delete records up to the log index forgotten.record_index (otherwise 0). The search by name in (1) would
-     * miss these records. So remove no user row until they have certainly left the delete log, which has no records at
-     * or below floor.requested. */
+    /* Two limits say which delete records are gone. Up to the log index floor.requested, all are gone. From there up
+     * to floor.index, some may remain. Above floor.index, none is gone.
+     *
+     * Step (1) searches the delete log by the channel's name. But a FORGET command may have removed that name from the
+     * records up to forgotten.record_index. The search would miss them, so keep all user rows until they are gone. */
     *ret = 0;
     if (rows.row->forgotten.record_index > state->floor.requested)
         return OK;
@@ -78,9 +79,9 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
     uint64_t removable_index = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
-    /* (2) The channel's deletes up to removable_index have left the delete log, so they are all at or below
-     * floor.index. All nodes have purged the deletes up to proven.purged. If that is below floor.index, the deletes in
-     * between may not be purged yet, so only rows that became idle up to proven.purged qualify. */
+    /* (2) A delete can leave the delete log before it is purged. All nodes have purged the deletes up to proven.purged.
+     * If proven.purged has reached floor.index, it covers every delete that has left the log. Otherwise only the rows
+     * that became idle up to proven.purged qualify. */
     if (state->proven.purged < state->floor.index)
         removable_index = MIN(removable_index, state->proven.purged);
 
@@ -116,8 +117,10 @@ static enum err read_user_rows(struct msg *msg, uint32_t slot, const struct comm
     return OK;
 }
 
-/* Sets may_have_new_message for each sender of the plan who has written after through_seq, the last seq that the leader
- * has read. If these messages are too many to read, sets it for all senders. */
+/* The leader has found no message of the users in plan->senders up to through_seq. But a user may have written since,
+ * and must then keep the user row. So this function reads the channel's later messages, and sets may_have_new_message
+ * for their senders. If there is too much to read, it sets the flag for all users, to be safe.
+ * by_name maps a user's name to the element of plan->senders. */
 static enum err find_recent_senders(struct msg *msg, const struct head *head, uint64_t through_seq,
                                     struct drop_plan *plan, const struct map *by_name)
 {
@@ -191,8 +194,8 @@ static void mark_row_idle(struct msg *msg, struct slot *slot, const struct entry
     slot_digest_add(slot, row_user_channel_hash(slot->id, channel, sender->name, &row));
     store_put_user_channel(msg->batch, slot->id, sender->name, channel, &row);
 
-    /* The user's next message must clear the mark. An append skips a row that it finds in the cache, so remove the row
-     * from there. */
+    /* The user's next message must clear is_idle. But storing a message does not update the row if this pair of user
+     * and channel is cached as already having one. So remove the pair from the cache. */
     users_uncache_pair(msg, slot->id, channel, sender->name);
 }
 

@@ -439,12 +439,13 @@ bool undo_needs_source(const struct undo *undo)
 static enum err put_user_row(struct msg_merge *merge, const struct sender *sender, struct why *why)
 {
     uint32_t slot = merge->options.slot;
-    struct row_user_channel old, row = sender->returned;
+    struct row_user_channel old, row = sender->returned; /* so far, `row` covers only the returned messages */
     enum err err =
         store_get_user_channel(merge->options.store, /* snapshot */ NULL, slot, sender->name, sender->channel, &old);
     if (err != OK && err != ERR_NOT_FOUND)
         return merge_check_read(merge, err, why);
 
+    /* The slot's checksum is the sum of the hashes of its rows, so replace the old row's hash with the new one. */
     if (err == OK) {
         merge_sub_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &old));
         row.log_index = MAX(old.log_index, row.log_index);

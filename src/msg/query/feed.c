@@ -433,8 +433,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     struct feed_scan *scan = &walk->progress.scan;
     struct channel_batch batch;
 
-    /* The scan continues from the channel at which the previous query stopped, and needs its name. A reader that
-     * resumes from a cursor has only the channel's number (0: no channel yet), so look the name up. */
+    /* The scan continues from the channel at which the previous query stopped, and needs that channel's name. A cursor
+     * stores only the channel's number, scan->last_item (0: no channel yet). So look the name up if it is missing. */
     bool lacks_name = scan->last_item != 0 && walk->progress.scan_channel.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
@@ -442,14 +442,15 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* No channel is left, which normally ends the scan. But if the reader has missed delete records, and a channel was
-     * forgotten after the reader's log index, the phase NUMBERS must still tell it so. */
+    /* No channel is left, which normally ends the scan. But a reader that has missed delete records may still have a
+     * channel that has since been forgotten. The phase NUMBERS then tells the reader which channels to drop. */
     if (batch.count == 0) {
         bool may_have_missed_forget = scan->missed_records && walk->state.last_forget_index > walk->progress.index;
         begin_phase(walk, may_have_missed_forget ? FEED_NUMBERS : FEED_NO_SCAN);
         return OK;
     }
 
+    /* Get the changes of these channels. Each element of batch.readers is a channel and the reader's position in it. */
     struct msg_changes_query changes_query = {.slot = query->slot,
                                               .history = query->history,
                                               .readers = batch.readers,

@@ -411,7 +411,8 @@ static enum err find_candidates(struct job_page_search *listing)
     if (list == MSG_JOBS_PARTIAL)
         return add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
 
-    /* The lists UNAPPLIED, AWAITED and OPEN draw on the running and the ended jobs. OPEN adds the partial jobs. */
+    /* The other lists show jobs that still run, or that have ended but still wait for something, such as their purge.
+     * MSG_JOBS_OPEN, the list of all jobs with work left, includes the partial jobs too. */
     enum err err = OK;
     if (list == MSG_JOBS_OPEN)
         err = add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
@@ -421,8 +422,8 @@ static enum err find_candidates(struct job_page_search *listing)
     if (err != OK)
         return err;
 
-    /* Ended jobs matter only until they are settled, so begin after the log index up to which all are. Erasures can be
-     * settled beyond that point, because they are purged sooner. The visitor leaves those out. */
+    /* Add the ended jobs that may not be settled yet. All jobs that ended up to settled_index are settled, so begin
+     * after that log index. The callback also skips later erasures that are settled already. */
     struct job_source source = listing->source;
     struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
     return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_settled_erasure, listing);
@@ -765,7 +766,8 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     struct msg_proven proven = {0};
     enum err err = slot_read_proven(msg->store, /* snapshot */ NULL, query->slot, &proven, /* why */ NULL);
 
-    /* An entry stays awaited while its proof is recent. So the searches below leave the recent proofs out. */
+    /* `proven` has the log indexes up to which all nodes have purged. After a purge, a client needs time to fetch its
+     * certificate. So search with proven_long_ago, in which recently proven purges count as not yet done. */
     struct msg_proven proven_long_ago = proven;
     if (err == OK)
         err = ignore_recent_proofs(msg->store, /* snapshot */ NULL, query, &proven_long_ago);
@@ -775,8 +777,8 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     if (err == OK)
         err = find_unpurged_job(msg->store, query->slot, query->floor, &job);
 
-    /* Find the first awaited delete or edit, if there is one before that job. Only erasures are awaited, so begin after
-     * those that were proven long ago. */
+    /* Find the first awaited delete or edit with `erase`, if there is one before that job. Skip the log indexes whose
+     * records are already removed (no_records_through), or whose erasures were proven long ago. */
     uint64_t after_index = MAX(query->no_records_through, proven_long_ago.erased);
     uint64_t through_index = job.found_index != 0 ? job.found_index : query->max_index;
     uint64_t record_index = 0;

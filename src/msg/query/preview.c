@@ -307,7 +307,8 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     return err;
 }
 
-/* Does the work of msg_preview_delete in an open view. A delete that would be refused is reported in ret->err. */
+/* Computes which seqs the request would delete in the view's channel, and how many messages they have. If the delete
+ * would be refused, returns OK and sets ret->err to the reason. */
 static enum err preview_delete(struct view *view, const struct msg_delete_request *request, struct arena *arena,
                                struct msg_delete_result *ret, struct why *why)
 {
@@ -322,16 +323,17 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
         return OK;
     }
 
-    /* Turn the request into ranges of seqs. "Keep the newest N" and "before a time" also have a demand. */
+    /* Turn the request into ranges of seqs. For "keep the newest N" and "before a time", these ranges can leave out
+     * messages that are already deleted. So also compute the demand, which includes them. */
     struct preview preview = {.view = view};
     uint32_t capacity = MAX(request->ranges_count, 1);
-    preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges)); /* one is spare */
+    preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
     struct delete_demand demand = {0};
     err = resolve_request(&preview, request, why);
     if (err == OK && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
         err = find_demand_and_final_ranges(&preview, request, &demand, why);
 
-    if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
+    if (err == ERR_END_BEYOND_LAST) { /* a range ends after the channel's last seq: refuse the delete */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
         /* A refused request has no demand, except in a forgotten channel (below). */
         demand = (struct delete_demand){0};
@@ -340,9 +342,9 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
         err = fill_result(&preview, ret, why);
     }
 
-    /* A channel that seems never to have had a message may have been forgotten. There is nothing to delete, but an undo
-     * could bring its old messages back, so the request may still need a demand. That holds even after
-     * ERR_END_BEYOND_LAST, because the ranges may refer to those old messages. */
+    /* A channel with last_seq 0 may be a forgotten one, whose old messages an undo could bring back. The demand must
+     * then keep the undo from restoring what this request asks to delete. This applies even to a request that was
+     * refused just above, because its ranges may mean those old messages. */
     if (err == OK && view->last_seq == 0)
         err = find_demand_of_forgotten(view, request, &demand, why);
     ret->demand = demand;

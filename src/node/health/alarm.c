@@ -181,9 +181,12 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
         if (alarm.count == 0)
             continue;
 
-        /* A kept alarm reports a past event, and so is normally not active. For three kinds, the cause can persist:
-         * replicas still differ; another cluster, which has replaced this one, still serves (is_rival_serving); or a
-         * database file is still damaged. */
+        /* A kept alarm reports a past event, and so is normally not active. Three kinds are active while their cause
+         * lasts:
+         * - DIVERGED: the replicas of a slot still differ.
+         * - CLUSTER_REPLACED: a restore from a backup has left two clusters, and this node has stopped so that only one
+         *   serves. The other cluster is still serving.
+         * - CORRUPT: a database file is still damaged. */
         if (kinds[kind].is_kept)
             alarm.active = false;
         if (kind == NODE_ALARM_DIVERGED)

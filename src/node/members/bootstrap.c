@@ -99,9 +99,9 @@ static enum err save_membership(struct node *node, const struct cluster_identity
     if (err != OK)
         return err;
 
-    /* So far the values are only in RocksDB's write-ahead log. If that is lost, 'lethed restore' still needs them to
-     * read this directory. So flush them to an SST file now; the first regular flush may be days away. A full disk is
-     * no error here, because a later flush writes them. */
+    /* 'lethed restore' needs these values to read this directory, even if RocksDB's write-ahead log has been lost. So
+     * far they are only in that log, and the first regular flush may be days away. So flush them to a data file now. A
+     * full disk is no error here, because a later flush writes them. */
     err = store_flush(node->store, why);
     return err == ERR_DISK_FULL ? OK : err;
 }
@@ -202,7 +202,8 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
 
-    /* A node that was restored from a backup begins alone, and may still have to add the other nodes (grow.c). */
+    /* A restore from a backup makes a cluster of one node, to which grow.c later adds the other nodes. Record for
+     * grow.c whether this data directory comes from a restore. */
     enum err err = read_is_restored(node, why);
     if (err != OK)
         return err;
@@ -210,7 +211,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     /* Normally the node already belongs to a cluster, and needs only its stored identity and id. ERR_NOT_FOUND means
      * that it is blank. */
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
-    publish_history_id(node); /* a blank node publishes that it has none */
+    publish_history_id(node); /* shows other threads which cluster this is, if any */
     if (err == OK)
         set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
@@ -304,12 +305,12 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool blocke
 {
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, blocking_id);
-    /* Choose the most specific reason. ERR_NEW_DIRECTORY means that a peer has refused this node, because the peer
-     * knows this node's name with another data directory. Names and reasons are cut to fit into `text`. */
+    /* ERR_NEW_DIRECTORY means that a peer has refused this node, because the peer knows this node's name with another
+     * data directory. */
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->directory_refusal_text);
     } else if (node->membership->growth.caller_name[0] != 0 && !blocker_has_data) {
-        /* Only the caller shows that a cluster exists. If a listed node has data, the advice below applies instead. */
+        /* Another node has connected and treats this node as a member, so a cluster already exists. */
         (void)snprintf(text, sizeof(text),
                        "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
                        "begins. To give up that data, stop its nodes and restart this one",

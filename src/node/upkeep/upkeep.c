@@ -110,9 +110,12 @@ void upkeep_each_second(struct node *node)
 
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
 {
-    consumer_lag_offer(node, ret);
-    rule_copies_offer(node, ret);
-    job_poll_offer(node, ret);
+    /* Each call "offers" the delay of one task: *ret takes the delay if it is the longest of its kind so far. */
+    consumer_lag_offer(node, ret); /* deletes that a reader of the change feed has not confirmed */
+    rule_copies_offer(node, ret);  /* slots that lack the newest retention rules */
+    job_poll_offer(node, ret);     /* old delete jobs that cannot be removed, because a slot does not answer */
+
+    /* For each slot: the removal of old Raft log entries, of old records of deletes, and of expired messages. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_upkeep *slot = &node->upkeep->slots[i];
         overdue_offer_owed(ret, NODE_WORK_RAFT_LOG, (int32_t)i, &slot->raft_log, node->now_ms);
