@@ -186,7 +186,8 @@ void raft_log_truncate(struct raft_log *log, raft_index from)
     while (log->trail_count > 0 && log->trail[log->trail_count - 1].first >= from)
         log->trail_count--;
 
-    /* A write that is still running must not make the entries that replace these count as durable. */
+    /* New entries will reuse the deleted indexes, and are not on disk yet. So lower the durable index. Also shorten
+     * each pending write, or its completion would mark the new entries as durable. */
     if (log->durable > log->last)
         log->durable = log->last;
     for (uint32_t i = 0; i < log->pending_count; i++) {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader's flow control for one peer. A peer is in one of these states.
+/* Tracks how much of the Raft log a peer has, and decides how much more the leader may send to it. The leader keeps one
+ * record (struct progress) for each peer, in one of these states.
  *
  * PROBE: the leader does not know how far the logs match. It sends one APPEND, and the next only after a reply to
  * that APPEND or to a heartbeat.
@@ -26,9 +27,11 @@
 
 enum { INFLIGHT_MIN = 8 };
 
-/* Creates the record of a peer. record_id identifies the record, so that replies to an earlier one are ignored. `last`
- * is the last index of the leader's log, and tick is the current time. The first probe assumes that the peer has the
- * whole log. */
+/* Creates the leader's record of a peer. `last` is the last index of the leader's log, and tick is the current time.
+ * The first probe assumes that the peer has the whole log.
+ *
+ * APPENDs and their replies carry record_id. A peer that is removed and added again gets a new record_id, so the leader
+ * can ignore late replies from before the removal. */
 void progress_init(struct progress *p, node_id peer, uint64_t record_id, raft_index last, uint64_t tick)
 {
     memset(p, 0, sizeof(*p));
@@ -43,8 +46,8 @@ void progress_init(struct progress *p, node_id peer, uint64_t record_id, raft_in
     /* A leader steps down if too few peers are active. A new peer has had no time to reply, so it starts as active. */
     p->active = true;
 
-    /* Start the first catch-up round, which measures how long the peer takes to get the entries up to `last`.
-     * UINT32_MAX means that no round has ended yet. */
+    /* The peer's status reports how long it takes to catch up with the leader. Start the first measurement (round),
+     * which ends when the peer has the entry `last`. UINT32_MAX means that there is no result yet. */
     p->round_goal_index = last;
     p->round_start_tick = tick;
     p->round_ticks = UINT32_MAX;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the replica of a slot in the data directory of a stopped node, as if it were a backup.
+/* Lets a restore use the data directory of a stopped node as if it were a backup. For one slot at a time, this file
+ * finds out how recent the data is, and reads its database rows.
  *
  * The rows on disk can be older than the Raft log, and the directory must not change. So the rows are copied to
  * a scratch store, and the log is applied there.
@@ -68,8 +69,8 @@ static bool has_lost_entries(struct store *store, const struct replica *replica)
 }
 
 /* Finds out how recent a replica is, so that the restore can choose the newest one. Fills in the log positions,
- * known_ms and has_lost_log of *replica, and sets *ret_condition, unless the replica is absent. `value` provides the
- * memory for reads. */
+ * known_ms and has_lost_log of *replica. If the replica is empty or was removed, *ret_condition keeps the caller's
+ * default, REPLICA_ABSENT. `value` provides the memory for reads. */
 static enum err read_positions(struct store *store, struct replica *replica, struct store_value *value,
                                enum replica_condition *ret_condition)
 {
@@ -92,8 +93,9 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     if (err != OK || marker_is_removed(&marker))
         return err;
 
-    /* Choose where to start reading the log: normally after the last applied entry. But if the disk has lost recent
-     * rows, the log may no longer reach back that far. Then start at the beginning of the log. */
+    /* Normally the log continues where the rows end, so read it from after the last applied entry. But a disk that has
+     * lost recent rows can leave a gap: say, the rows reflect the entries up to 10, and the log begins at 21. Such a
+     * log cannot be applied. Read it from its beginning anyway, to learn how far the slot had come. */
     bool lacks_rows = applied.index < base;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
     replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
@@ -105,9 +107,9 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     if (end > replica->last.index)
         err = advance_through_log(store, replica, end, commit_index);
 
-    /* If the node stopped during an install, the rows are unusable. But the install's target proves that the slot's log
-     * had reached that entry on another node. Count it as the last entry, so that the restore notices if its other
-     * sources are older. */
+    /* If the node stopped during an install, the rows are unusable. But the marker names the log entry up to which the
+     * other node's copy reached (the target). Record the target as the last entry, so that the restore notices if the
+     * backup or replica that it uses instead is older. */
     if (marker.install.kind != RAFT_INSTALL_NONE) {
         if (pos_is_newer(marker.install.target, replica->last))
             replica->last = marker.install.target;

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares, formats and encodes the identity of a cluster (identity.h), for handshakes and for the data directory.
+/* Compares, formats and encodes the identity of a cluster (identity.h). Nodes store the identity and send it when they
+ * connect, so that nodes of different clusters never exchange data.
  *
- * The identity is a random number, and the time at which the cluster began. All zeros means none. A restore from a
- * backup makes a new cluster, whose number has a new first half and the old second half. Clusters that share only
- * the second half are relatives. The first half identifies a history: the life of a cluster between two restores. */
+ * The identity is a random number, and the time at which the cluster began. All zeros means no identity.
+ *
+ * A restore from a backup makes a new cluster. It keeps the second half of the number, so the old and the new cluster
+ * can recognize each other as *relatives*. It chooses a new first half, the id of the *history*, by which readers
+ * notice the restore. */
 #include "wire/identity.h"
 
 #include <stdio.h>

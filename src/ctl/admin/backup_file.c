@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manifests, and the command `backup verify`, which checks the rows as a restore would (msg/backup.h).
+/* Implements `lethectl backup verify`, which checks the rows of a backup as a restore would (msg/backup.h). Also
+ * creates, prints, writes and reads the manifests that describe backups.
  *
  * Terms: a slot is a shard of the channels. In a backup it is a BEGIN frame, frames with its rows (keys and values),
  * and an END frame. The head is the content of a BEGIN frame. A differential backup has only the changes after a

@@ -243,9 +243,9 @@ void import_predict(struct import_worker *worker, struct import_item *item);
 /* Sends the settings in `list` (retention limits, retention rules or blocked users) to the server, with retries, and
  * counts the outcome of each. Call it after the messages are stored. It returns early if the import stops.
  *
- * has_failed_lines says that some lines of the input have failed. The user will import them again, and a setting could
- * then delete or refuse their messages. So new settings are not applied, and are reported as failed. Even without
- * has_failed_lines, this happens to the limits of a channel that has a failed line of its own. */
+ * The user will import failed lines again, and a setting could then delete or refuse their messages. So a setting is
+ * not applied if the caller passes has_failed_lines, or if a line of the setting's own channel has failed. The setting
+ * then counts as failed too, unless the server already has it. */
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool has_failed_lines);
 void import_run_worker(void *arg); /* the function of a worker's thread; arg is its struct import_worker */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A worker of an import: a thread that sends batches of input lines until each line has an outcome, and then applies
- * the retention limits of its channels.
+/* The worker threads of `lethectl import`, which loads messages from lines of JSON. A worker sends batches of lines to
+ * the server until each line has an outcome, such as stored, duplicate or failed. At the end, it sets the retention
+ * limits of its channels.
  *
  * Terms: an item is a line with a message or a hole (a range of seqs without messages), and its target is the
  * import's state for its channel. A seq is the number of a message in its channel. An item is settled once its

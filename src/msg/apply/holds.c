@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Enforces legal holds (base/hold.h). msg_apply asks this file before it runs any command, and only commands change
- * rows. So no route, job, rule or ttl can remove anything from a held channel, whenever it was planned. Code that
- * plans deletes also looks at the holds, but only to avoid commands that would be refused.
+/* Refuses commands that would delete or edit something in a channel under a legal hold (base/hold.h). Only commands
+ * change stored data, and msg_apply asks this file before it runs each command. So a hold also stops a delete that was
+ * planned before the hold was set. Code that plans deletes checks the holds too, but only to avoid useless commands.
  *
  * Terms:
  * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
@@ -48,8 +48,9 @@ const struct hold *hold_against(const struct slot *slot, const struct command *c
 enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
                      struct why *why)
 {
-    /* The head is not used here, but must be in the cache. After each command, msg_apply takes a channel without a
-     * cached head for one that does not exist, and requests a purge of its name (names_absent_channel). */
+    /* Load the channel's head, only to get it into the cache. Afterwards, msg_apply looks in that cache to see whether
+     * the channel exists. Without the head, it would conclude that the channel is gone, and needlessly purge the
+     * channel's name from the Raft log. */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_to_remove_from(entry->command), &head, why);
     if (err != OK)

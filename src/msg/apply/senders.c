@@ -156,8 +156,8 @@ static enum err read_plan(struct msg *msg, struct slot *slot, const struct comma
     *ret = (struct drop_plan){0};
     enum err err = head_get(msg, slot, command->channel, &head, why);
 
-    /* The leader has searched the channel up to through_seq. If the channel is gone or ends before that seq, the
-     * command does not fit it. Leave the plan empty, so that no row changes. */
+    /* The leader has found no message of these users up to through_seq. If the channel is gone or has not reached that
+     * seq, it is not the channel that the leader saw. Leave the plan empty, so that no row changes. */
     if (err != OK || !head->exists || head->last_seq < command->through_seq)
         return err;
 
@@ -217,8 +217,8 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
     if (err != OK)
         return err;
 
-    /* The plan is empty if, for example, the channel is gone. No user row was read then, so assume that the listed
-     * users have none. */
+    /* Note whether the command may name a user who has no row, because that requires a purge (see below). If the plan
+     * is empty, as when the channel is gone, no row was read, so this cannot be ruled out. */
     bool has_removed = false, may_name_user_without_row = plan.count == 0;
     for (uint32_t i = 0; i < plan.count; i++) {
         const struct sender_row *sender = &plan.senders[i];
@@ -226,7 +226,8 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
         if (!sender->exists || sender->may_have_new_message)
             continue;
 
-        /* The first command that names a row marks it. A later one removes it, once the mark is old enough. */
+        /* The first command that names a row marks it as idle. A later command removes the row, once the channel's
+         * deletes from before the mark are purged and can no longer be undone. That is true up to removable_index. */
         if (!sender->row.is_idle) {
             mark_row_idle(msg, slot, entry, sender);
         } else if (sender->row.idle_index <= plan.removable_index) {
@@ -241,8 +242,10 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
     if (may_name_user_without_row)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);
 
-    /* The keys of removed rows stay in the tables until a purge. Also store the log index of this removal: a delta
-     * cannot say which rows are gone, so a replica that has missed it must get all user rows anew. */
+    /* The keys of the removed rows contain user names, and stay in RocksDB's files until a purge, so request one.
+     *
+     * Also store the log index of this removal. A delta cannot tell a replica which user rows are gone, so a replica
+     * that is behind this index must get all user rows anew. */
     if (has_removed) {
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED, marker);
         slot_put_index(msg, slot, STORE_SLOT_SENDERS_DROPPED, &slot->state.senders_dropped_index, entry->index);

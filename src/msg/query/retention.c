@@ -118,7 +118,7 @@ static enum err plan_max_messages(struct limits_plan *plan, struct why *why)
     return err;
 }
 
-/* Plans the delete for the limit max_age. */
+/* Extends the plan to delete the messages that are older than max_age. A max_age of 0 means no limit. */
 static enum err plan_max_age(struct limits_plan *plan, struct why *why)
 {
     struct view *view = plan->view;
@@ -126,9 +126,11 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     if (age_ms == 0)
         return OK;
 
-    /* Usually not even the oldest message is due. Then there is nothing to delete, and is_due_or_schedule lowers
-     * plan->due_ms to the time when it will be. If the oldest message is damaged, go on: timestamps ascend, so if a
-     * later message has expired, the damaged one has too. */
+    /* Delete nothing until the oldest message is older than max_age plus the grace period. Until then,
+     * is_due_or_schedule only schedules a check for that time.
+     *
+     * If the oldest message is damaged, its age is unknown, so go on to the search below. Timestamps ascend: if a later
+     * message has expired, the damaged message has too. */
     struct row_message first;
     enum err read_err = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
                                           &view->scratch, &first);
@@ -140,10 +142,12 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     /* Delete up to the last message that is older than max_age. */
     uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &through_seq, why);
-    /* A readable oldest message is due at this point, and the search would have found it. So an empty result (0) means
-     * that the oldest message is damaged. After any error, through_seq is 0, which leaves the plan unchanged. */
+
+    /* The search can find nothing (0) only if the oldest message was unreadable above, so report that damage. */
     if (err == OK && through_seq == 0)
         err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
+
+    /* After an error, through_seq is still 0, and this call does nothing. */
     extend_planned_delete(plan, through_seq, "max_age", /* is_size_limit */ false);
     return err;
 }
@@ -470,7 +474,9 @@ static void add_ttl_row_to_drop(struct ttl_walk *walk, const struct row_ttl *row
 }
 
 /* Called for each ttl row of a channel, earliest expiry first; returns false to stop. Collects the expired messages in
- * walk->expired_seqs, for check_ttls to delete. Also lowers due->due_ms, the time of the channel's next check. */
+ * walk->expired_seqs. The caller deletes them only if this function also sets walk->must_delete_now. Otherwise they
+ * wait for a later check, so that one delete covers more messages. Also lowers due->due_ms, the time of the channel's
+ * next check. */
 static bool check_ttl_row(void *arg, const struct row_ttl *row)
 {
     struct ttl_walk *walk = arg;
@@ -483,13 +489,14 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     /* Remember the expiry of the earliest row. The next check reads the index from there. */
     due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
     if (row->expires_ms >= now_ms) { /* not expired yet, and neither are the later rows */
-        /* The message is due in the first millisecond after its grace period. */
+        /* Check again as soon as this message has expired and its grace period is over. */
         due->due_ms = MIN(due->due_ms, row->expires_ms + retention_grace_ms(ttl_ms) + 1);
         return false;
     }
 
-    /* Stop if enough rows were handled, in this channel or in the whole call. Have the collected messages deleted now.
-     * The due time is in the past, so the next check follows at once. */
+    /* The work is limited, both for one channel and for all channels of the query together. At either limit, have the
+     * messages collected so far deleted. Set a due time in the past, so that the next check handles the remaining rows
+     * at once. */
     if (walk->rows_handled == CHANNEL_TTLS_MAX || checker->ttl_rows_handled >= checker->ttl_rows_max) {
         walk->must_delete_now = true;
         due->due_ms = MIN(due->due_ms, row->expires_ms);
@@ -733,9 +740,9 @@ static enum err count_rule_in_channel(struct view *view, const struct msg_rules_
     return err;
 }
 
-/* For the dry run of a rule: counts in *ret what query->rule would delete in the matching channels after query->after.
- * Stops after SCAN_CHECKS_MAX channels, and then sets ret->next, which is empty on entry, to the last of them. The next
- * query continues after that channel. */
+/* For the dry run of a rule: counts in *ret what query->rule would delete in one page of the channels that it matches.
+ * The page begins after the channel query->after, and has at most SCAN_CHECKS_MAX channels. If the page is full,
+ * ret->next gets its last channel, as the `after` of the next query. Otherwise ret->next stays empty. */
 static enum err count_rule_in_channels(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                                        struct msg_rules *ret, struct why *why)
 {

@@ -204,8 +204,9 @@ static void read_job_done(struct node_background_job *job)
     if (!list_is_empty(&prefetch->jobs))
         return;
 
-    /* Step 2 is complete. Normally step 1 now runs again, to see whether more rows are missing. But a prefetch that
-     * reads_fetch or reads_withhold has started has no step 1: its single job has read everything. */
+    /* Step 2 is complete. Normally step 1 now runs again, to see whether more rows are missing. Two kinds of prefetch
+     * have no step 1, because a single job reads all their rows: one that runs a caller's own `read` function, and one
+     * that finds the payloads to withhold. */
     bool skips_step_1 = prefetch->read != NULL || prefetch->withholds;
     prefetch->rounds++;
     if (prefetch->why.err != OK || skips_step_1 || prefetch->rounds == NODE_PREFETCH_ROUNDS)

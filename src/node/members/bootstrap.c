@@ -122,7 +122,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     enum err err = save_membership(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
-        publish_history_id(node);
+        publish_history_id(node); /* copies a part of the identity to where other threads can read it */
         members_done(&membership->first);
         membership->first = *first;
         *first = (struct members){0};
@@ -353,12 +353,12 @@ void bootstrap_tick(struct node *node)
         return;
     }
 
-    /* No cluster has invited this node. The node whose name sorts first creates one, once all the others are
+    /* No cluster has invited this node. The node whose name sorts first creates a cluster, once all the others are
      * connected and blank.
      *
-     * But this node may have lost its disk, and belong to a cluster that still exists. There are two signs of that:
-     * a node with data has connected to it (a caller), or it has a rejection, as when a peer knows it with another
-     * data directory. It then creates no cluster. */
+     * But this node may be blank only because it has lost its disk, and must then not create a second cluster. There
+     * are two signs of that. A node with data has connected to this node (a caller). Or this node refuses all requests
+     * (a rejection), for example because a peer remembers its previous data directory. */
     bool blocker_has_data = false;
     node_id blocking_id = find_blocking_node(node, &blocker_has_data);
     bool has_caller = node->membership->growth.caller_name[0] != 0;

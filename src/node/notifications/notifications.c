@@ -102,7 +102,7 @@ void node_notify_listener(struct node *node)
         notifier->on_notification(notifier->arg, notifier->notifications, notifier->notifications_count);
     mutex_unlock(&notifier->lock);
 
-    /* Empty the queue, and reset each notification's position to 0, which means not queued. */
+    /* Empty the queue. Also clear the lookup table that says where in the queue each slot's notifications are. */
     notifier->has_ended_call = false;
     for (uint32_t i = 0; i < notifier->notifications_count; i++)
         *position_of(notifier, notifier->notifications[i]) = 0;

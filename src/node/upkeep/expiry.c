@@ -357,20 +357,22 @@ static void use_step_result(struct group *group)
     if (group->slot == 0)
         rule_copies_set(node, &found->rules);
 
-    /* The ttl index lists the messages that have a ttl. Remove its stale rows, which the step has found. */
+    /* The ttl index has a row for each message with a ttl. Deleting a message leaves a stale row there. found->drops
+     * lists the stale rows that the step has seen, so propose to remove them. */
     bool are_drops_proposed = true;
     if (found->drops.count > 0)
         are_drops_proposed = propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
 
-    /* The result begins with the channels that were due in the schedule, in the order of the query. Any further
-     * channels come from a scan. They had no due time, so they count as due now. */
+    /* expiry->query, the input of the step, lists the channels that were due. found->channels begins with the same
+     * channels in the same order. Any further channels come from a scan. They had no due time, so they count as due
+     * now. */
     for (uint32_t i = 0; i < found->count; i++) {
         bool was_due = i < expiry->query.count;
         uint64_t old_due_ms = was_due ? expiry->query.channels[i].due_ms : cluster_ms;
         propose_and_reschedule(group, &found->channels[i], old_due_ms, cluster_ms);
     }
 
-    /* If the stale rows of the ttl index could not be dropped, check their channels again. */
+    /* If the removal of the stale rows could not be proposed, make their channels due now, to try again. */
     for (uint32_t i = 0; !are_drops_proposed && i < found->drops.count; i++)
         schedule_add(schedule, &(struct msg_due){.channel = found->drops.rows[i].channel}, /* earliest_ms */ cluster_ms,
                      cluster_ms);
@@ -582,8 +584,8 @@ void expiry_turn(struct node *node)
     if (node->is_failed || node->has_begun_drain || !time_is_trusted(node))
         return;
 
-    /* Limit the commands in flight: after many proposals, wait up to a second until the slot of the last step has
-     * applied its commands. They are the newest ones, so the other slots are not checked. */
+    /* Limit the commands in flight. After many proposals, start no step until current_slot, the slot of the latest
+     * step, has applied its commands, or a second has passed. */
     if (expiry->proposals_since_wait >= PROPOSALS_BEFORE_WAIT) {
         if (waits_for_recent_apply(&node->groups[expiry->current_slot]))
             return;
