@@ -443,10 +443,11 @@ enum err client_call(struct client *client, const struct client_request *request
     buf_clear(&reply->faults);
     enum err err = try_servers(client, request, reply, &first_503, &call_why);
 
-    /* If no server has given a better reply than 503, try_servers has failed, and has saved the first 503. Prefer that
-     * reply to the error, because its body gives a reason. But a 503 tells the caller that nothing was changed, so it
-     * may replace only ERR_IO (no server has accepted the request) and ERR_TIMEOUT (a GET got no reply). After a broken
-     * stream, which also gives ERR_TIMEOUT, first_503 is always empty. */
+    /* try_servers treats a 503 as a failure, and goes on to the next server. If no server has succeeded, return the
+     * first 503 instead of the error, because its body gives a reason.
+     *
+     * But a 503 promises the caller that nothing was changed. So it may replace only the errors for which that is true:
+     * ERR_IO (no server has accepted the request) and ERR_TIMEOUT (a GET got no reply). */
     bool has_saved_503 = first_503.server != NULL;
     bool returns_503 = has_saved_503 && (err == ERR_IO || err == ERR_TIMEOUT);
     if (returns_503) {

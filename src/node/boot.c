@@ -233,8 +233,9 @@ static enum err add_first_config(struct node *node, struct group *group, struct 
     return OK;
 }
 
-/* Collects the slot's Raft configurations in loaded->configs, oldest first: the applied ones from their rows, and the
- * others from the log. Adds any changes of these rows to batch. */
+/* Collects the slot's Raft configurations (lists of members) in loaded->configs, oldest first. Each configuration is a
+ * log entry, and has a copy in a row of the store, because old entries leave the log. Applied configurations are read
+ * from these rows, and the others from the log. Adds any corrections of the rows to batch. */
 static enum err load_configs(struct node *node, struct group *group, struct loaded_slot *loaded,
                              struct store_batch *batch, struct why *why)
 {

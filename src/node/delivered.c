@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Processes, on the node's event loop, the results of the jobs that the disk thread has run: sends the packets that
- * waited for them, reports durable and applied entries to the Raft cores, and ends the calls whose commands are
- * applied.
+/* Continues the work that has waited for the disk. The node's event loop hands its writes to a disk thread, as *jobs*.
+ * When that thread reports a result, the loop calls this file. It sends the packets that had to wait for the write,
+ * tells the Raft algorithm (the *core*) which log entries are now durable or applied, and answers the requests whose
+ * commands are applied.
  *
  * Terms: a *group* is this node's state for one slot (a shard with its own Raft log). A *call* is a request that the
  * loop carries out asynchronously. A disk job has up to four *parts* (disk/disk.c), which are reported one by one. A
@@ -136,10 +137,11 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
         struct disk_entry *entry = &entries[i];
 
         if (entry->result != NULL)
-            track_deletion(group, entry);
+            track_deletion(group, entry); /* if the entry has deleted data, starts the follow-up work */
 
-        /* End the calls that were proposed at this index or before. After a change of leader, there can be several. The
-         * group lists its calls by index, and finish_applied_call takes each one off that list. */
+        /* End the calls that wait for a log index up to this one. Normally that is only the call whose command is in
+         * this entry. Any other call fails, because a new leader has overwritten its command. The group lists its calls
+         * by index, and finish_applied_call takes each call off that list. */
         struct node_call *call = waiter_first_command(group);
         while (call != NULL && call->priv.index <= entry->index) {
             finish_applied_call(node, call, entry);

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* PREVOTE and VOTE requests (thesis 3.4, 3.6.1, 9.6), and their replies.
+/* Receives the packets of a Raft election: answers the PREVOTE and VOTE requests of other nodes, and counts the replies
+ * to this node's own requests. See sections 3.4, 3.6.1 and 9.6 of Diego Ongaro's thesis on Raft.
  *
- * raft.c has already compared the terms, and ignored the request if there is an active leader (4.2.3), unless it has
- * the flag TRANSFER. Learners vote too, because they may be voters without knowing it yet.
+ * raft.c has already compared the packet's term with this node's. It also drops requests while a leader is active
+ * (thesis 4.2.3), unless that leader has asked for the election.
+ *
+ * Even a learner (a member without a vote) answers requests, because it may have been made a voter by a log entry that
+ * it has not received yet.
  *
  * Terms:
  * - A pre-vote asks whether a node would vote for the sender in the next term. It changes neither term nor vote. A

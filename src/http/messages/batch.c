@@ -663,8 +663,9 @@ static void start_batch(struct request *req, bool messages_name_channel)
     if (is_atomic && !check_atomic_or_reply(req, batch))
         return;
 
-    /* If imported messages after an invalid one were stored, a retry of the invalid one would count as already
-     * imported. A dry run stores nothing, so it has no such risk. */
+    /* A channel remembers its highest import position, and skips messages up to there as already imported. If position
+     * 5 is invalid and 6 were stored, the client could never send a corrected 5. So 6 must fail too. A dry run stores
+     * nothing, and does not need this precaution. */
     if (!is_dry_run)
         fail_imports_after_invalid(req, batch);
     group_items(req, batch);

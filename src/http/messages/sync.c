@@ -558,7 +558,8 @@ static void run_pass(struct request *req)
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
 
-    /* The client's access may have been revoked during a wait. wait_for_changes sets req->is_reader. */
+    /* The client's access may have been revoked during a wait. req->is_reader marks a request as a long poll, and is
+     * set when its first wait begins. */
     bool has_waited = req->is_reader;
     if (has_waited)
         check_access_again(req, sync);

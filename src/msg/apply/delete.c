@@ -261,9 +261,9 @@ static void absorb(struct merge *merge, const struct row_deleted *neighbour)
     }
 }
 
-/* Plans the delete of *range, which still has messages. Merges it with all deleted ranges that it overlaps or touches,
- * and adds the result to removal->merged. For example, if 3-4 and 8-12 are deleted, the range 5-9 gives 3-12, with 3
- * messages deleted now and 2 already deleted.
+/* Plans the delete of *range, in which at least one message still exists. Merges *range with all deleted ranges that it
+ * overlaps or touches, and adds the result to removal->merged. For example, if 3-4 and 8-12 are deleted, the range 5-9
+ * gives 3-12. Adds *range itself to removal->live, the ranges whose message rows must be removed.
  *
  * `stored` iterates over the stored deleted ranges. Lowers range->end if the command reaches its limit of STEPS_MAX. */
 static enum err merge_range(struct msg *msg, const struct head *head, struct range *range,
@@ -290,8 +290,8 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
         const struct row_deleted *old = &stored->current;
         /* A stored range that starts at or before planned_end (3-4 above) is already planned to be replaced. */
         if (old->start > planned_end) {
-            /* At the work limit, shorten *range to end with `old`, and leave the rest to a later command. That is
-             * only possible if `old` ends inside *range, which would otherwise become empty or grow. */
+            /* At the work limit, cut *range off at the end of `old`, provided that this point is inside *range. A later
+             * command deletes the rest. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
             if (removal->steps >= STEPS_MAX && ends_inside)
@@ -504,8 +504,8 @@ static void put_deleted_ranges(struct msg *msg, struct slot *slot, struct head *
         row_channel_note_deleted_range(&head->row, row);
     }
 
-    /* The old deleted ranges leave the digest. So do the messages that are deleted now: all that the new ranges cover,
-     * minus what the old ones covered. */
+    /* Subtract from the digest the rows that disappear: the old deleted ranges, and the newly deleted messages. The
+     * totals of these messages are those of the merged ranges minus those of the old ranges. */
     slot_digest_sub(slot, removal->replaced_rows_hash);
     slot_digest_sub(slot, hash128_sub(merged_totals.digest, removal->replaced_totals.digest));
     removal->deleted_bytes = merged_totals.bytes - removal->replaced_totals.bytes;
@@ -515,8 +515,8 @@ static void put_deleted_ranges(struct msg *msg, struct slot *slot, struct head *
     /* Forgetting an empty channel can take several commands, and row.forgotten says how far they have come. The channel
      * changes now, so any such attempt must start over. */
     head->row.forgotten = (struct forget_progress){0};
-    /* Until the open batch is written, the store has the old deleted ranges. This number tells the lookups of an append
-     * to write the batch first. */
+    /* The store shows the old deleted ranges until the open batch is written. Note which batch has this delete, so that
+     * a later command knows to write that batch before it searches the channel's deleted ranges. */
     head->deleted_batch_no = msg->batch_no;
 }
 
@@ -690,11 +690,14 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
         /* The channel is unknown, so it may be a forgotten one. delete_apply would look that up. */
         err = forget_find(reader->store, reader->snapshot, slot->id, head->channel,
                           /* unused result */ &(struct forgotten){0}, why);
+
+    /* Make the reads for the delete itself. There are none if the command would be refused for ending after the
+     * channel's last seq, or if it names no seq that the channel has used. */
     if (err == OK && !is_beyond_last(head, command) && concerns_used_seqs(head, command, &removal))
         err = plan_delete(reader, head, command, &removal, /* unused result */ &(enum outcome){DELETE_IGNORED}, why);
 
-    /* read_totals sets this flag when it works around a damaged row, to report that an entry was applied in spite of
-     * damage. A dry run applies nothing, so clear it. */
+    /* If the reads above have worked around a damaged row, they have set this flag. It means "an entry was applied in
+     * spite of damage", which is not true of a dry run. */
     reader->has_bypassed_damaged_row = false;
     return err;
 }

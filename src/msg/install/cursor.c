@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Encodes and validates the cursors of an install. A cursor is the position after a chunk. It has everything that the
- * source needs to continue there, so the source keeps no state between chunks. A cursor comes back from the receiver,
- * possibly after a restart, and is checked like any other input.
+ * Encodes and validates cursors. When a leader copies its rows to another replica in chunks, each chunk carries a
+ * cursor: a bookmark that says where the next chunk begins. The cursor has all that the leader needs to continue there.
+ * The receiver sends a cursor back, possibly after a restart, so cursors are checked like any other input.
  *
  * Terms:
  * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source

@@ -243,8 +243,8 @@ static enum err pick_from_dedup(struct picker *picker, const struct msg_query *q
     struct hash128 id = row_dedup_id(view->channel, query->from_uid, query->names[0]);
     enum err err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
 
-    /* The oldest generation comes first, so the seqs ascend, as pick_seq requires. picker->next_seq is set when the
-     * answer is full. The client then asks again with that seq in query->number, so lower seqs are left out. */
+    /* The oldest generation comes first, so the seqs ascend, as pick_seq requires. The answer comes in pages: this page
+     * begins at the seq query->number, and is full once picker->next_seq, the start of the next page, is set. */
     for (uint32_t i = 0; err == OK && i < state.generations_count && picker->next_seq == 0; i++) {
         struct row_dedup row;
         err =

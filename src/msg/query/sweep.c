@@ -312,7 +312,7 @@ static enum err examine_window(struct step *step)
     struct swept_channel *channel = &sweep->current;
 
     while (step->work < STEP_WORK) {
-        /* If an earlier iteration has left the current channel out, discard its remaining rows. */
+        /* The user rows of a channel that is left out stay unchanged, so just drop them from the window. */
         for (; channel->is_left_out && step->work < STEP_WORK && window_has_row_of_channel(sweep); step->work++)
             free(window_pop(&sweep->window));
 
@@ -329,8 +329,7 @@ static enum err examine_window(struct step *step)
             begin_channel(channel, window_peek(&sweep->window)->channel);
         }
 
-        /* examine_channel runs the three stages, or sets is_left_out. If that flag is set already, the work limit has
-         * interrupted the discarding above, and the next step continues it. */
+        /* Run the three stages. examine_channel may also decide to leave the channel out. */
         enum err err = channel->is_left_out ? OK : examine_channel(step);
 
         /* Unreadable data could be a message of any candidate. So leave the channel out, report the damage, and

@@ -581,8 +581,9 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
 
 /* ---- the followers --------------------------------------------------------------------------- */
 
-/* Quarantines this replica when the leader reports that its digest is wrong. Ignores the report unless it comes from
- * the current leader, and this replica's own records confirm the difference. */
+/* Quarantines this replica when the leader reports that the replica's digest is wrong. `verdict` has a log index and
+ * the right digest for that index. The report is ignored unless it comes from the current leader, and this replica has
+ * indeed recorded a different digest at that index. */
 static void receive_verdict(struct group *group, node_id from, const struct wire_digest *verdict)
 {
     const struct comparison *comparison = checks_of(group)->comparison;

@@ -403,9 +403,9 @@ static void finish_round(struct node *node)
     if (may_have_old_directory || node->membership->restored.is_stopped || node->is_failed)
         return;
 
-    /* An operator may have restored this node by mistake, while the original cluster still runs. A call from that
-     * cluster corrects the mistake: it makes this node exit, but only while this node is unused. Adding a node would
-     * end that protection. So add none until the original nodes have had time to call. */
+    /* An operator may have restored a backup on this node by mistake, while the original cluster still runs. As a
+     * safeguard, a restored node exits when a node of the original cluster connects to it. The safeguard ends with the
+     * first write or added node. So add no node until the original nodes have had time to connect. */
     if (node->membership->restored.is_unused && !growth->is_startup_wait_over)
         return;
 

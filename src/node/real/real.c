@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs a node in the daemon. node_start opens the store, starts the threads, and gives the node a struct node_world
- * with real clocks, files and sockets; the functions world_* implement its members (world.h). node_stop shuts the
- * node down.
+/* Runs a node of the cluster on the real operating system. The node's logic reaches clocks, files and sockets through
+ * the callbacks in struct node_world (world.h), which the functions world_* here implement. node_start opens the store
+ * and starts the threads. node_stop shuts the node down.
  *
  * Terms: the *loop* is the node's event loop, and a *turn* is one iteration of it. A *call* is a request that the
  * loop carries out. A *lane* is a thread for one kind of background job. The *ballast* is a file that only reserves
@@ -250,11 +250,12 @@ static uint64_t next_turn_ms(struct real *real)
     if (stop_at_ms == 0) /* the node is not stopping */
         return next_ms;
 
-    /* A stop has two steps: the open calls are ended by stop_at_ms, and the loop ends REAL_LINGER_MS after them. */
+    /* The node is stopping. Open calls may run until stop_at_ms, so wake up then to end those that are left. */
     if (real->calls_ended_ms == 0)
         return MIN(stop_at_ms, next_ms);
 
-    /* A running job can delay the end beyond that time. Do not return a time in the past, or the loop would spin. */
+    /* The calls have ended. The loop runs for another REAL_LINGER_MS to send the last answers, or longer if a job is
+     * still running. Allow a sleep of at least REAL_STOP_POLL_MS, so that waiting for such a job is no busy loop. */
     uint64_t end_ms = MAX(real->calls_ended_ms + REAL_LINGER_MS, now_ms + REAL_STOP_POLL_MS);
     return MIN(end_ms, next_ms);
 }
@@ -409,9 +410,9 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     open_options.create = true;
     open_options.test_purge = true; /* test at once that this RocksDB can purge deleted bytes from its files */
 
-    /* If the Raft log has lost entries, the store may open only if there are other nodes to supply them. The store
-     * calls has_peers, which looks for them in the stored member table. Without such a table, accept_short_log
-     * decides. */
+    /* If the Raft log has lost entries, the store may open only if there are other nodes to supply them. The callback
+     * has_peers looks for such nodes in the stored list of members. If no list is stored yet, the store uses
+     * accept_short_log, which goes by the configured members. */
     open_options.accept_short_log = options->members_count > 1;
     open_options.has_peers = node_has_peers;
 

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes the names of senders who have no message left in a channel (msg/apply/senders.c has the rules).
+/* Removes, in the background, the names of users who have no message left in a channel. The store has a row for each
+ * user who has written in a channel, and that row outlives the user's messages. This file schedules the search for such
+ * rows, and proposes the DROP_SENDERS commands that remove them (msg/apply/senders.c).
  *
- * The leader of a slot sweeps it once in each period of the option erasure.deadline. A node sweeps one slot at a time,
- * in short steps that take turns with those of expiry and of delete jobs. A sweep that is interrupted begins again.
+ * Time is divided into *periods*, whose length is the option erasure.deadline. The leader of a slot sweeps the slot
+ * once in each period. A node sweeps one slot at a time, in short steps that take turns with other background deletes.
+ * A sweep that is interrupted begins again.
  *
- * A sweep's DROP_SENDERS commands put names into the Raft log. None may follow an entry that has erased one of its
- * names: the cluster certifies that the name is gone without waiting for later entries. So a command is proposed only
- * if its rows were read after the last DELETE_JOB or FORGET in the leader's log. Otherwise the step is repeated, and
- * finds which rows are left.
+ * A DROP_SENDERS command contains names, and is stored in the Raft log. Suppose that a sweep reads a name, and a
+ * DELETE_JOB or FORGET entry then erases that name. The sweep's command would write the name to disk again, while the
+ * cluster reports it as erased. So a command is proposed only if its rows were read after the last such entry in the
+ * leader's log was applied. Otherwise the step is repeated.
  *
  * Terms:
  *   slot       a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
@@ -100,8 +103,8 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     sweep->search = msg_sweep_new(group->node->msg, group->slot, MSG_SWEEP_WINDOW);
     sweep->term = raft_current_term(group->raft);
 
-    /* Note in which period of erasure.deadline and at which applied index the sweep begins. These decide when the slot
-     * is due again. They are copied to sweep->slots only at the end, so that an interrupted sweep does not count. */
+    /* The slot is due again when both the period and its applied index have changed, so note their current values.
+     * step_done copies them to sweep->slots only at the end, so that an interrupted sweep does not count. */
     sweep->slot_when_done = (struct swept_slot){.period_shift = slot->period_shift,
                                                 .period = current_period(group->node, slot),
                                                 .swept_at_index = group->applied};
@@ -219,16 +222,16 @@ static void step_done(struct node_background_job *job)
         return;
     }
 
-    /* Any other error means that damaged rows have stopped the sweep. has_damage means that it has met some, but can go
-     * on. In both cases it may miss names, so the slot must be swept in the next period, even if it applies nothing
-     * until then. A swept_at_index of 0 has that effect. */
+    /* Damaged rows have either stopped the sweep (any other error) or were skipped (has_damage). The sweep may have
+     * missed names, so it must be repeated in the next period. Normally a slot is not swept again while its applied
+     * index equals swept_at_index, so reset that field. */
     if (sweep->err != OK || sweep->found.has_damage) {
         sweep->slot_when_done.swept_at_index = 0;
         damage_found(job->node, group->slot);
     }
 
-    /* A sweep that damage has stopped also counts as done for this period, or it would begin again at once. If the
-     * sweep is not done, sender_sweep_turn starts its next step. */
+    /* Record a finished sweep as done for this period. Do the same for a failed sweep, which would otherwise begin
+     * again at once. An unfinished sweep gets its next step from sender_sweep_turn. */
     if (sweep->err != OK || sweep->found.is_done) {
         sweep->slots[sweep->slot] = sweep->slot_when_done;
         end_sweep(sweep);
