@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the frames of a backup. The checksum of a frame is seeded with that of the frame before it in the
- * same slot, so it also detects frames that are missing, repeated or out of order.
+/* Writes and reads the format of a backup file, which is a sequence of frames. The checksum of a frame is seeded with
+ * the checksum of the previous frame of the same slot, so a reader also detects frames that are missing, repeated or
+ * out of order.
  *
  * Terms: A backup has the slots (shards) of a cluster in ascending order, each as a BEGIN frame, ROWS frames and an END
  * frame. A writer that gives up sends a FAILURE frame. A frame is a header, a body and a checksum. The mark
@@ -529,7 +530,8 @@ static bool accept_if_begin(struct backup_reader *reader)
 
 enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *why)
 {
-    /* Try each byte as the start of a BEGIN frame. state.bytes, the offset in the file, advances in step. */
+    /* Try each byte as the start of a BEGIN frame. Reading can resume there, because the checksum of a BEGIN frame does
+     * not depend on earlier frames. state.bytes, the offset in the file, advances in step. */
     bool is_end = false;
     for (;; reader->input_offset++, reader->state.bytes++) {
         /* Buffer enough bytes for a whole BEGIN frame, unless the file ends first. */

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Listens for connections from other nodes, and handles their HELLOs. Until its HELLO is accepted, a connection gets
- * few resources: NET_HANDSHAKE_MS of time, and memory for one HELLO. At most NET_PENDING_MAX such connections are
- * open. At this limit the oldest is closed, preferably one that is not from a peer's address, so that idle
- * connections cannot keep a peer out.
+/* Accepts TCP connections from other nodes, and checks who has connected.
+ *
+ * Anyone can connect, so a connection gets few resources until it has identified itself: NET_HANDSHAKE_MS of time, and
+ * memory for one HELLO. At most NET_PENDING_MAX such connections are open. At this limit the oldest is closed,
+ * preferably one that is not from a peer's address, so that idle connections cannot keep a peer out.
  *
  * Terms: A link is one TCP connection, and a peer is another node. The HELLO is the first frame on a link, in which
  * the connecting node identifies itself. An accepted link is pending until its HELLO is accepted. A probe is a
@@ -151,7 +152,8 @@ static bool is_from_peer(const struct net_link *link)
 {
     const struct net *net = link->net;
     for (uint32_t i = 0; i < net->peers_count; i++) {
-        if (net->peers[i]->is_newer) /* not in the table of members */
+        /* Skip a newcomer that this node's table of members does not list yet. */
+        if (net->peers[i]->is_newer)
             continue;
 
         /* The outlet is this node's own connection to the peer. It has the peer's resolved addresses. */

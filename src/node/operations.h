@@ -65,7 +65,7 @@ struct node_job {
  *         ERR_BUSY (too many jobs), ERR_STOPPING */
 MUST_USE enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct why *why);
 /* Starts to rewrite the files of one family of this node's store, or of all (NULL), to reclaim disk space.
- * Writes the id of the job to ret_id (NODE_JOB_ID_BYTES). The job's items have "ok" for each family, with its size
+ * Writes the id of the job to ret_id (NODE_JOB_ID_BYTES). The job's status lists each finished family, with its size
  * before and after. A cancelled job ends after the current family.
  * Errors: ERR_BAD_PARAMETER  there is no such family
  *         ERR_CONFLICT       a compaction is queued or running

@@ -360,8 +360,12 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     waiter_finish(group->node, call, OK, NULL);
 }
 
-/* Adds an item to the result of NODE_CALL_REPLICAS for each node that is not a replica of the slot now, but may
- * return with an old copy of its data. */
+/* Completes the list of nodes from which a client learns whether a delete has reached all copies of a slot
+ * (NODE_CALL_REPLICAS).
+ *
+ * A node that is no longer a replica may still have the deleted messages, and may become a replica again, for example
+ * if its removal is cancelled. This function lists each such node with unknown progress (`unheard`). Otherwise the
+ * delete would look complete too early. */
 static void add_returning_nodes(const struct group *group, struct node_admin *admin)
 {
     for (uint32_t i = 0; i < group->node->peers_count && admin->items_count < ARRAY_LEN(admin->items); i++) {

@@ -138,8 +138,8 @@ void rocks_update_auto_compactions(struct rocks *rocks)
     mutex_lock(&space->options_lock);
     bool should_compact = may_compact(rocks);
 
-    /* is_auto_compaction_on[cf] is the setting that RocksDB has. If the disk is too full to change it, the next call
-     * tries again. */
+    /* RocksDB saves each change of options in a file, so rocks_set_options refuses if the disk is nearly full.
+     * is_auto_compaction_on[cf] then keeps its old value, and the next call tries again. */
     const char *const name = "disable_auto_compactions", *const value = should_compact ? "false" : "true";
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
         if (should_compact != space->is_auto_compaction_on[cf] &&

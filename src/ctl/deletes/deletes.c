@@ -244,14 +244,15 @@ int ctl_run_delete(struct ctl *ctl)
 
     int code = send_dry_run(ctl, &channel, &dry_run_reply);
     if (code == CTL_OK && (ctl->flags.is_dry_run || !must_send_delete(ctl, dry_run_reply))) {
-        /* The user wants only the dry run, or there is nothing to delete and nothing to record for an undo. The reply
-         * to the dry run is the result. */
+        /* The user wants only the dry run, or a real delete would have no effect. Print the reply to the dry run as the
+         * result. */
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", dry_run_reply);
     } else if (code == CTL_OK) {
         const struct jvalue *ranges = client_json_find(dry_run_reply, "ranges");
 
-        /* A request without ranges removes nothing, and so needs no confirmation. The server only records it, so that
-         * an undo of an earlier delete does not bring the selected messages back. */
+        /* Without ranges, no selected message exists now, so no confirmation is needed. The request is still sent,
+         * because an earlier delete may have removed these messages. The server records the request, and keeps the
+         * messages deleted even if the earlier delete is undone. */
         if (client_json_count(ranges) > 0)
             code = confirm_delete(ctl, dry_run_reply);
         if (code == CTL_OK)

@@ -204,9 +204,10 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
     item.text.end = batch->text.len;
     batch->items[batch->count++] = item;
 
-    /* The final report needs this line number for its advice on stray lines. The user must not correct a stray line
-     * above this one in place: that could change this line's import position, so that it would be stored twice. A line
-     * with a seq has no such risk. MAX is needed because lines that have waited come here late. */
+    /* Remember the highest number of a line that was sent without a seq. The server recognizes such a line only by its
+     * import position. Suppose that line 3 is stray and line 8 is sent. Correcting line 3 could shift the position of
+     * line 8, and a second import would store line 8 again. So the final report tells the user to move line 3 to the
+     * end of the file. */
     if (!import_has_seq(&item))
         import->last_sent_line_without_seq = MAX(import->last_sent_line_without_seq, item.line);
     return true;
@@ -393,8 +394,9 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
 {
     struct import_item item = begin_item(import, line, target);
 
-    /* Track the last seq that the input gives this channel; a line without a seq takes the next one. Before retention
-     * limits are imported, it shows whether the server has further messages, which the limits could delete. */
+    /* Track the channel's last seq according to the input; a line without a seq takes the next seq. This is needed
+     * later, to import retention limits safely: if the server has a higher seq, the channel has messages from
+     * elsewhere, which the limits could delete. */
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
 
     /* Earlier lines of the channel were given up because of a stray line. This line must not overtake them. */
@@ -411,8 +413,8 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
         track_stray_line(import, &item);
     target->last_line = item.line;
 
-    /* The worker does not get the parsed line. It gets a fingerprint, to compare the line with stored messages, whether
-     * the sender is blocked, and the JSON to send. */
+    /* The worker thread does not get the parsed line, so extract now what the worker needs. The fingerprint is a hash
+     * for comparing the line with a stored message. import->text gets the JSON to send. */
     item.fingerprint = import_fingerprint(line, &import->arena);
     item.is_sender_blocked = is_sender_blocked(import, line);
     buf_clear(&import->text);
@@ -427,8 +429,8 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
     if (!flush_waiting(import, target))
         return false;
 
-    /* Check again: flush_waiting stops the channel if it should still wait because of a stray line, but the waiting
-     * lines have used up their memory. */
+    /* The wait also ends when the waiting lines use too much memory. If they were still unsafe to send because of a
+     * stray line, flush_waiting has failed them and stopped the channel. This line then fails too. */
     if (target->is_stopped_by_stray) {
         fail_because_of_stray(import, &item);
         return true;

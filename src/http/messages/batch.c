@@ -335,7 +335,8 @@ static enum err outcome_of(const struct batch_request *batch, const struct messa
     return (*ret_result)->err;
 }
 
-/* Writes the result of the message at `index`. Returns whether it succeeded. */
+/* Appends to the reply a JSON object with the outcome of the message at `index`. Returns whether the message
+ * succeeded. */
 static bool batch_write_result(struct request *req, const struct batch_request *batch, uint32_t index)
 {
     const struct message_input *item = &batch->items[index];
@@ -343,7 +344,8 @@ static bool batch_write_result(struct request *req, const struct batch_request *
     const struct why *why = NULL;
     struct why explained;
     enum err err = outcome_of(batch, item, &result, &why);
-    /* A message that its slot has refused has only an error code so far, and needs a text. */
+    /* `result` is the slot's answer for this message. It is NULL if the message was never sent, or if its whole command
+     * failed. A refusal in `result` is only an error code, so create the text for the client here. */
     if (err != OK && result != NULL) {
         message_input_explain(item, result, /* in_batch */ true, &explained);
         why = &explained;
@@ -516,8 +518,9 @@ static bool check_atomic_or_reply(struct request *req, const struct batch_reques
             return false;
         }
 
-        /* An atomic command cannot carry imported messages. And expected_last_seq is checked once for each part, before
-         * its first message. An atomic batch is a single part, so only its first message can have that condition. */
+        /* An atomic batch does not support imported messages. Also, all its messages go to one channel in one step, and
+         * the channel's last seq is checked only once, before that step. So only the first message may have
+         * expected_last_seq. */
         bool is_import = command_original_is_import(&item->original);
         bool has_late_condition = i > 0 && item->has_expected_last_seq;
         if (is_import || has_late_condition) {

@@ -108,7 +108,7 @@ enum err etag_parse_if_match(const struct request *req, struct etag *ret, struct
     if (text[0] == '"') {
         ret->last_seq = strtoull(text + 1, &end, 16);
         ret->delete_version = *end == '-' ? strtoull(end + 1, &end, 16) : 0;
-        bool is_held = *end == '-';
+        bool is_held = *end == '-'; /* only for this validation: If-Match ignores the suffix */
         format_channel_etag(tag, sizeof(tag), ret->last_seq, ret->delete_version, is_held);
         if (strcmp(tag, text) == 0)
             ret->kind = ETAG_EXACT;

@@ -69,8 +69,8 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
 
     struct http_stats *stats = loop->stats;
 
-    /* Find the route's counters by its position in the table `routes`. Requests without a route use the last ones.
-     * by_class counts 1xx, 2xx and so on. */
+    /* Count the request by route and by class of status (1xx, 2xx, ...). stats_of_route maps a position in the global
+     * table `routes` to an index in stats->routes. The last index is for requests that match no route. */
     uint8_t route_index = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
     stats_add(&stats->routes[route_index].by_class[req->status / 100 - 1], 1);
     if (req->status >= 500)
@@ -222,7 +222,8 @@ static enum err check_head(struct exchange *ex, const char *method, const char *
         return err;
     }
 
-    /* The head is valid HTTP. Now find the route, and check the request against it. */
+    /* The head is valid HTTP. Now apply the rules of the API: find the route, check access, and parse the path and the
+     * query. Finally, browser_check refuses cross-site requests from web pages. */
     err = request_read_head(req, method, &req->refusal_why);
     if (err != OK)
         return err;
@@ -382,6 +383,8 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
      * collect_body refuses it earlier. */
     if (ex->received_bytes > ex->max_discarded_bytes)
         return MHD_NO;
+
+    /* Pause a large upload now and then, so that the event loop also serves its other clients. */
     pause_body_if_due(ex, len);
     return MHD_YES;
 }

@@ -58,12 +58,13 @@ void node_watch_read_thread(struct node *node, uint32_t number)
     store_count_reads(&thread->progress.reads); /* from now on, the store counts the reads of this thread there */
 }
 
-/* Measures two times for a watched thread: how long its current read has taken (hung_ms), and how long its current
- * piece of work, which began with node_watch_read_thread, has been reading (oldest_ms). *ret keeps the maximum of each
- * over all threads.
+/* Measures how long a watched thread has been waiting for the disk. The thread calls node_watch_read_thread before each
+ * piece of work, which may need many reads. Raises two maxima in *ret: hung_ms to the duration of the current read, and
+ * oldest_ms to the duration of the current piece of work. The first reveals one stuck read, and the second a series of
+ * slow reads.
  *
- * Such a thread also does other things, such as sending a backup. That time must not be blamed on the disk, so both
- * times restart whenever the thread is seen outside a read. */
+ * The thread also does other things, such as sending a backup. That time must not be blamed on the disk, so both
+ * durations restart whenever the thread is seen outside a read. */
 static void measure_watched_thread(struct watched_thread *thread, uint64_t tick, uint64_t tick_ms,
                                    struct background_reads *ret)
 {

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A disk job consists of parts (enum node_disk_part). This file runs the jobs in the daemon, one at a time, and
- * reports each finished part to the node loop. Normally the disk thread runs a job while the loop prepares the next
- * one. On a machine with few processors the loop runs short jobs itself, which is faster because no thread has to be
- * woken (docs/performance.md). The option storage.disk_jobs overrides this choice.
+/* Runs the node's writes to disk, either on a dedicated disk thread or on the thread of the node's event loop. The
+ * writes come in batches, called jobs, which run one at a time. A job has several parts (enum node_disk_part), such as
+ * writing the Raft log, or applying log entries to the database. Each finished part is reported to the loop.
+ *
+ * Normally the disk thread runs a job while the loop prepares the next job. On a machine with few processors the loop
+ * runs short jobs itself, which is faster because no thread has to be woken (docs/performance.md). The option
+ * storage.disk_jobs overrides this choice.
  *
  * The loop cannot answer other nodes during a sync. So after slow jobs, the disk thread runs all jobs for a while.
  * If the loop's thread hangs in a job, the disk thread runs the loop in its place until that job is done. So
@@ -189,9 +192,9 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
         if (part != NODE_DISK_APPLY)
             node_notify_listener(node);
 
-        /* Run the part, and publish its start time meanwhile. If the part takes too long, the disk thread sets that
-         * time to 0 and takes over the event loop (take_loop_if_hanging). So this thread may touch the loop's state
-         * again only if the time is still set afterwards. */
+        /* While this thread runs the part, the event loop stands still. So the idle disk thread watches
+         * loop_part_since_ms. If the part takes too long, the disk thread sets that variable to 0 and takes over the
+         * event loop (take_loop_if_hanging). This thread must then leave the state of the loop alone. */
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->loop_part_since_ms, began_us / 1000);
         has_more_parts = node_disk_run(job);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A reference-counted table of client addresses and their usage, shared by all event loops (address_limits.h). */
+/* Tracks how many connections and how much memory each client IP address uses, so that the server can keep one client
+ * from taking everything (address_limits.h). All event loops share one table. Its entries are reference-counted. */
 #include "http/request/internal/address_limits.h"
 
 #include <netinet/in.h>

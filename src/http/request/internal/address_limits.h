@@ -38,7 +38,7 @@ void address_limits_done(struct address_limits *limits);
 
 /* Returns the key under which a client's socket address is counted. All addresses other than IP share one key. */
 struct address_key address_key_of(const struct sockaddr *address);
-/* Returns the usage of this address, with a new reference. Creates it if it is not in the table. */
+/* Returns the counters of a client address, with a new reference. For a new address, they start at zero. */
 struct address *address_limits_acquire(struct address_limits *limits, struct address_key key);
 /* Releases the reference. The caller must have subtracted what it has added to the counters. */
 void address_limits_release(struct address_limits *limits, struct address *address);
