@@ -165,9 +165,10 @@ struct msg_spread_result {
  * Errors: those of msg_spread_check_hold, and of the store */
 MUST_USE enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct bytes hold,
                              struct msg_spread_result *ret, struct why *why);
-/* Checks that msg_spread will be able to add a legal hold with the name `hold` (empty: none). It reads only the rules
- * of slot 0, so that a restore can fail early, before it writes the other slots.
- * Errors: ERR_CONFLICT  the name is taken, or there are HOLDS_MAX holds; those of the store */
+/* A restore can protect all channels from deletes with a legal hold, which msg_spread adds at the end. This function
+ * checks beforehand that a hold with the name `hold` (empty: none) can be added. It reads only slot 0, so that the
+ * restore can fail before it writes the other slots.
+ * Errors: ERR_CONFLICT  the name is taken, or there are HOLDS_MAX holds already; any error of reading the store */
 MUST_USE enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct why *why);
 
 #endif

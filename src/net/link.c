@@ -1,5 +1,5 @@
-/* SPDX-License-Identifier: Apache-2.0 */
-/* One TCP connection between two nodes (link.h).
+/* Runs one TCP connection between two nodes of the cluster (link.h): connects, sends and receives frames, and detects a
+ * dead peer.
  *
  * States: CONNECTING -> GREETING -> OPEN, or ENDING after a refused handshake. Without TLS, accepted links start in
  * GREETING. With TLS all links start in CONNECTING, and no frames are read until the other side has shown a

@@ -237,8 +237,8 @@ bool raft_log_survives(const struct raft_log *log, struct raft_pos target)
     return !has_applied_beyond && raft_log_term(log, target.index) == target.term;
 }
 
-/* Called when an install has finished. The rows now reflect all entries up to `target`, so the target becomes the base
- * of the log. */
+/* Called when all rows of an install have arrived. They reflect all entries up to `target`, so the target becomes the
+ * base of the log. */
 void raft_log_install(struct raft_log *log, struct raft_pos target)
 {
     /* If the log contains the target, and no later entry was applied, the entries after the target can stay. */
@@ -259,7 +259,7 @@ void raft_log_install(struct raft_log *log, struct raft_pos target)
     log->base = target;
     log->last = target.index;
     log->floor = target.index;
-    log->durable = 0; /* nothing counts as durable until the write that ends the install has finished */
+    log->durable = 0; /* the new base has yet to be written to disk */
 }
 
 void raft_log_issue_ticket(struct raft_log *log, uint64_t seq, raft_index high)

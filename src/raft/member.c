@@ -258,10 +258,11 @@ static void add_peer_record(struct raft *raft, struct progress *records, uint32_
     struct progress *p = member_peer(raft, id);
     if (p != NULL) {
         *to = *p;
-        p->inflights = NULL; /* the copy owns the array now */
+        p->inflights = NULL; /* to->inflights owns this memory now */
     } else {
-        /* The record's id is the log index of the current configuration. So a peer that was removed and is added again
-         * gets a different id, and late replies with the old id are ignored. */
+        /* A peer may be removed and added again while its old replies are still under way. Replies carry the record_id,
+         * so give the new record a different one: the log index of the current configuration. The old replies are then
+         * ignored. */
         progress_init(to, id, /* record_id */ member_config_pos(raft).index, raft->log.last, raft->tick);
     }
     to->learner = !member_is_voter(member_config(raft), id);

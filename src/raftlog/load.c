@@ -79,8 +79,9 @@ static bool apply_next_write(struct load *load, bool *ret_is_seal)
     uint32_t checksum = 0;
     bool is_seal = false;
 
-    /* A write begins with a START record that names the checksum of the record before it. Otherwise it is left over
-     * from a write that was lost in a crash. */
+    /* A write begins with a START record that repeats the checksum of the record before it. If the checksums differ,
+     * these bytes are left over from a write that was lost in a crash. The comparison is impossible if the record
+     * before is damaged (is_chain_unknown). */
     if (!parse_at(load, end, &record) || record.kind != RECORD_START)
         return false;
     if (!load->is_chain_unknown && chain_of(&record) != load->chain)
@@ -202,8 +203,8 @@ static enum err load_segment(struct raftlog *log, uint32_t position, struct buf 
     log->end = (uint32_t)load.at;
     log->chain = load.chain;
 
-    /* If the previous process was killed, its last writes can be readable from the page cache without being on the
-     * disk. Only the earlier segments are sure to be synced, because that happens before a new one begins. */
+    /* Count the log as durable only up to the start of this segment. Earlier segments were synced before this segment
+     * began. But if the previous process was killed, the writes just read may be only in the page cache. */
     log->durable = place_of(segment->generation, 0);
     return OK;
 }
@@ -339,9 +340,9 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
 
     keep_consecutive_segments(log);
 
-    /* log->damaged_to must be a place after which the log is intact. But a file with a damaged header has no known
-     * generation. Assume for now that it was older than all readable segments, so that the damage ends where they
-     * begin. load_segment raises the value if it finds more damage. */
+    /* If a file's header is damaged, it is unknown where in the log that file belongs. Assume for now that it came
+     * before all readable segments, so that the damage ends (damaged_to) where they begin. load_segment raises
+     * damaged_to if it finds more damage. */
     if (has_damaged_header && log->segments_count > 0)
         log->damaged_to = place_of(log->segments[0].generation, 0);
 

@@ -772,8 +772,7 @@ enum err rocks_check_damage(struct rocks *rocks, struct why *why)
     return OK;
 }
 
-/* Compacts all rows of a family, after flushing those in memory. The C API does not return the error of a compaction,
- * so this function checks whether the count of background errors has risen. */
+/* Compacts all rows of a family, after flushing those in memory. */
 static enum err rocks_compact(struct engine *engine, enum store_family family, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -789,6 +788,8 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     err = rocks_compact_keys(rocks, rocks_column_family_of(family), bytes_of(start.data, start.len),
                              bytes_of(end.data, end.len), why);
 
+    /* `err` reports only a lack of disk space, because RocksDB's C API returns no error from a compaction. Other
+     * failures show as a rise in RocksDB's count of background errors. */
     if (rocks_background_errors(rocks) > errors_before)
         return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed", engine_family_names[family]);
     return err;

@@ -265,8 +265,9 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     rocksdb_options_set_max_background_flushes(ret->db, FLUSH_THREADS);
     rocksdb_options_set_max_background_compactions(ret->db, MAX((int)options->max_background_jobs - 1, 1));
 
-    /* Make RocksDB flush when the write-ahead log, or all memtables together, grow too large. The log needs a limit of
-     * its own: a memtable that gets few rows rarely fills, and the log cannot be deleted until they are flushed. */
+    /* Make RocksDB flush when the write-ahead log, or all memtables together, grow too large. A log file can be deleted
+     * only when all its rows are flushed. Without a limit on the log, a memtable that fills slowly would keep many log
+     * files on the disk. */
     rocksdb_options_set_max_total_wal_size(ret->db, options->memtable_bytes / 2);
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
 
@@ -276,7 +277,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
      * add up to the whole. */
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
 
-    /* The level below level 0 (base_bytes) has room for the LEVEL0_FILES tables that are compacted into it. */
+    /* base_bytes is the size of the level below level 0. Give that level room for the LEVEL0_FILES tables that are
+     * compacted into it, each as large as a memtable. */
     ret->levels_for_writes =
         (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
                               .table_bytes = TABLE_LEAST_BYTES,

@@ -1,5 +1,5 @@
-/* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps compactions and flushes from filling the disk. RocksDB refuses all writes after one of them has failed.
+/* Keeps RocksDB's compactions and flushes from filling the disk. If a compaction or a flush failed for lack of space,
+ * RocksDB would refuse all further writes.
  *
  * A compaction writes its new tables before it removes the old ones, and their size is not known in advance: they
  * are empty if all rows were deleted. So a thread watches the free space during a manual compaction, and aborts it
@@ -62,17 +62,16 @@ bool rocks_has_space_for_flush(struct rocks *rocks)
  * Returns UINT64_MAX if RocksDB does not report the sizes. */
 static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family cf)
 {
-    /* The property is a text with one line for each level: its number, its files, and its size in whole MiB. One MiB
-     * is added to each size, because it may be rounded down. After the first iteration, `line` points to the newline
-     * before a line, which sscanf skips. */
+    /* RocksDB returns a text with a heading, and then one line for each level: the level, its number of files, and its
+     * size in whole MiB. */
     char *level_stats = rocksdb_property_value_cf(rocks->db, rocks->handles[cf], "rocksdb.levelstats");
     uint64_t bytes = UINT64_MAX;
     for (const char *line = level_stats; line != NULL; line = strchr(line + 1, '\n')) {
         unsigned level, files, mib;
         if (sscanf(line, "%u %u %u", &level, &files, &mib) != 3)
-            continue; /* the heading */
-        uint64_t level_bytes = (mib + UINT64_C(1)) << 20;
-        if (level == 0) /* always listed first */
+            continue;                                     /* the heading */
+        uint64_t level_bytes = (mib + UINT64_C(1)) << 20; /* + 1, because mib may be rounded down */
+        if (level == 0)                                   /* always listed first */
             bytes = level_bytes;
         else
             bytes += level_bytes;

@@ -1,6 +1,5 @@
-/* SPDX-License-Identifier: Apache-2.0 */
-/* /v1/retention: rules that set retention limits for all channels of a type and prefix. Messages beyond the limits
- * are deleted.
+/* The HTTP handlers of /v1/retention, which show, set and remove retention rules. A rule limits the age, number or size
+ * of the messages in each channel with a given type and name prefix. Messages beyond the limits are deleted.
  *
  * Slot 0 has the authoritative list of rules, and the other slots have copies (rules_update.h). So a request has up to
  * three steps: read the list from slot 0; show or change it; after a change, reply once all slots have a copy.
@@ -149,8 +148,8 @@ static enum err check_room_for_rule(struct request *req, const struct retention_
     return OK;
 }
 
-/* Applies the request to the list in state->update.all. A PUT inserts state->rule at index `at`. removes_old: the rule
- * that is now at that index is removed, because a PUT replaces it or a DELETE names it. */
+/* Changes the list of rules in memory (state->update.all). If removes_old is set, removes the rule at index `at`. For a
+ * PUT, then inserts state->rule at that index. */
 static void change_list(struct request *req, struct rules_request *state, uint32_t at, bool removes_old)
 {
     struct retention_rules *all = &state->update.all;
@@ -254,7 +253,7 @@ static enum err read_body(struct request *req, struct rules_request *state, stru
         err = retention_limits_read(body, &rule->limits, why);
 
     rule->name = req->name;
-    rule->is_of_limited_token = !access_is_unlimited(req);
+    rule->is_of_limited_token = !access_is_unlimited(req); /* limited tokens may change only rules with this flag */
     if (err == OK)
         err = retention_check_rule(rule, why);
 

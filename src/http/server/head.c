@@ -215,9 +215,9 @@ static bool is_good_target(struct bytes target)
     return true;
 }
 
-/* Detects a malformed head that an old library has accepted. Compares the size and the addresses of the received head
- * with those of its usual form (see the top of this file). Any difference closes the connection after the reply. If the
- * library may have dropped bytes, a request that can change data is also refused. */
+/* An old library accepts some malformed heads, and silently drops bytes from them. This function detects that with the
+ * two checks at the top of this file. If either check fails, the connection is closed after the reply. If bytes may be
+ * lost, a request other than GET or HEAD is also refused. */
 static enum err check_layout(const struct head_scan *head, const char *method, struct why *why)
 {
     const union MHD_ConnectionInfo *info =
@@ -234,9 +234,9 @@ static enum err check_layout(const struct head_scan *head, const char *method, s
     bool has_gap = head->has_gap || has_gap_at_end;
     head->ex->must_close |= has_gap || size != usual_size;
 
-    /* A head that is only smaller than usual, for example without a blank after a colon, has lost nothing. But a gap or
-     * a larger size means that the library has dropped bytes, perhaps the rest of a target or value after a NUL. A
-     * write could then change the wrong data. */
+    /* A gap, or a head larger than its usual form, means that the library has dropped bytes. For example, a NUL after
+     * the "a" would turn "DELETE /ab" into "DELETE /a", which deletes the wrong data. A smaller head without a gap is
+     * harmless: the client has sent "Name:value" without the blank. */
     bool may_be_cut = has_gap || size > usual_size;
     bool only_reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0;
     if (may_be_cut && !only_reads)

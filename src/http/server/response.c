@@ -213,21 +213,21 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
 
     /* Once all of the current part is copied, get the next one. */
     while (ex->streamed == ex->req.out.len) {
-        /* A part that takes long or reads the disk would hold up the event loop, so a worker writes it. The worker then
-         * sets has_part, and leaves the result of response_write_part in part_next. */
+        /* Producing a part on this thread would block other requests if it takes long or reads the disk. So a worker
+         * calls response_write_part instead, stores the return value in part_next, and sets has_part. */
         if ((ex->req.is_long || ex->needs_disk) && !ex->has_part) {
             suspend_for_worker(ex);
             return 0;
         }
 
-        /* Let the other requests of this loop run first. */
+        /* Let the other requests of this thread run first. */
         if (!ex->has_part && request_should_yield(&ex->req)) {
             suspend_until_next_turn(ex);
             return 0;
         }
 
-        /* Write the next part now, unless a worker has written one. In that case only the worker's result is left to
-         * handle: any bytes of its part were copied before this loop was entered. */
+        /* If has_part is set, the worker's part has no bytes left to copy, and part_next says how the stream goes on.
+         * Otherwise produce the next part here. */
         enum stream_next next = ex->has_part ? ex->part_next : response_write_part(ex);
         ex->has_part = false;
         switch (next) {
@@ -242,7 +242,8 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
             suspend_stream(ex);
             return 0;
         case STREAM_ENDS:
-            /* The client still has to read the last chunk. If a wait has removed its deadline, this sets a new one. */
+            /* The connection's timeout is switched off when a stream waits. Make sure that it is on, because the client
+             * may never read the last chunk. */
             connection_extend_deadline(ex, /* bytes */ 0, ex->req.http->options.reply_timeout_ms);
             return MHD_CONTENT_READER_END_OF_STREAM;
         case STREAM_BREAKS:
@@ -320,7 +321,7 @@ enum MHD_Result response_queue(struct exchange *ex)
     if (ex->stream_more == NULL) {
         response_indent(ex);
         refuse_reply_above_memory_limit(ex);
-        make_event_source_retry(ex);
+        make_event_source_retry(ex); /* a browser's EventSource would not reconnect after a 503 or 504 */
         end_json_with_newline(&ex->req);
     }
 
@@ -332,7 +333,7 @@ enum MHD_Result response_queue(struct exchange *ex)
      * values can be in the request's arena. */
     if (ex->stream_more == NULL)
         exchange_free_all_but_reply(ex);
-    inflight_set(ex, exchange_memory(ex));
+    inflight_set(ex, exchange_memory(ex)); /* what is left counts towards the memory limit */
 
     ex->stage = REQUEST_REPLIED;
     connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);

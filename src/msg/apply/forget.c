@@ -319,7 +319,8 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
 static enum err remove_name_from_rows(struct forget *forget, const struct head *head,
                                       const struct command_forget *command, bool *ret_is_gone)
 {
-    assert(forget->msg->touched_count == 0); /* the open batch, which the reads cannot see, changes no channel */
+    /* The rows are read from the store, so the changes of earlier entries must have been written there. */
+    assert(forget->msg->touched_count == 0);
 
     struct slot_state *state = &forget->slot->state;
     enum err err = anonymize_records(forget);

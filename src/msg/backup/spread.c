@@ -1,6 +1,6 @@
-/* SPDX-License-Identifier: Apache-2.0 */
-/* Gives all slots of a restored store the state that must be the same in each of them: jobs and the users that they
- * block, the retention rules and legal holds, and the seq base (STORE_SLOT_SEQ_BASE).
+/* After a restore from a backup, makes the slots (shards) agree on the state of which each slot has its own copy:
+ * delete jobs and the users that they block, the retention rules and legal holds, and the seq base
+ * (STORE_SLOT_SEQ_BASE).
  *
  * The slots of a backup are read at different times, so a change can be in some slots and not yet in others. These
  * changes are all monotonic: a job begins and may be cancelled, a block ends, the revision of the rules rises. So the
@@ -66,8 +66,9 @@ static void collect_job(struct spread *spread, const struct row_delete_job *row)
         map_put(spread->by_id, row->job, job);
     }
 
-    /* Keep one row, from which the second pass can begin the job in a slot that lacks it. Prefer a row whose selection
-     * still has its names. A slot in which the job has ended has removed them. */
+    /* The second pass begins the job in the slots that lack it, so keep a row that says what to delete, such as "all
+     * messages of user alice". A slot in which the job has ended removes names like "alice" from its row. So prefer a
+     * row that still has them. */
     if (is_new || (has_whole_selection(row) && !has_whole_selection(&job->row))) {
         job->row = *row;
         job_copy_strings(&spread->arena, &job->row);

@@ -246,8 +246,8 @@ static void count_catchup_by_log(struct group *group, struct member_record *memb
     member->was_behind = member->had_install = false;
 }
 
-/* Rebuilds the leader's records (comparison->records) for a new round from the slot's current members. Keeps the
- * last result of each member, but clears its answer. Also updates the metric of catch-ups. */
+/* Prepares comparison->records for a new round: one record for each other current member of the slot, marked as not
+ * having answered. A member keeps its last_result, which says whether its digest was right when last compared. */
 static void reset_records(struct group *group, const struct raft_status *status)
 {
     struct comparison *comparison = comparison_of(group);
@@ -260,7 +260,7 @@ static void reset_records(struct group *group, const struct raft_status *status)
 
         record->is_voter = raft_is_voter(group->raft, record->peer);
         record->has_answered = record->is_repair_ordered = record->is_being_replaced = false;
-        count_catchup_by_log(group, record, &status->peers[i], status->last.index);
+        count_catchup_by_log(group, record, &status->peers[i], status->last.index); /* for the metrics */
 
         /* The last result expires if the member is down, receives an install, or has not answered for several
          * rounds. */

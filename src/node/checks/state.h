@@ -46,8 +46,8 @@ bool check_disagrees(const struct group *group, raft_index index, struct hash128
 /* Looks for damage and lost log entries in all slots, and starts what can repair them. Called once a second. */
 void damage_each_second(struct node *node);
 
-/* Begins a round of comparison for those of the next NODE_DIGEST_GROUPS slots that this node leads. Called once a
- * second. */
+/* Called once a second. Visits the next NODE_DIGEST_GROUPS slots, and begins a comparison of the replicas in each slot
+ * that this node leads. */
 void digest_each_second(struct node *node);
 /* Discards the replica's recorded digests and the leader's open question, because the slot's rows have been
  * replaced. */

@@ -155,9 +155,9 @@ void background_submit(struct node *node, struct node_background_job *job)
     list_init(&job->link);
     list_append(queue_of(node, job->lane), &job->link);
 
-    /* The read lanes are the last lanes, from NODE_BACKGROUND_READ on. A read job that has run before may name any of
-     * them, so MIN maps them all to the first. The search for a free one begins there. If all are busy, it ends at the
-     * last lane, and start_next_job leaves the job in the queue. */
+    /* All lanes from NODE_BACKGROUND_READ on are read lanes, and share one queue. So for a read job, search all of them
+     * for a free lane, no matter which of them job->lane names. If all are busy, start_next_job does nothing, and the
+     * job stays queued. */
     enum node_background_lane lane = MIN(job->lane, (enum node_background_lane)NODE_BACKGROUND_READ);
     if (lane == NODE_BACKGROUND_READ)
         while (lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)

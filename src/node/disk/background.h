@@ -23,8 +23,8 @@ struct node_background_job {
 
 void background_new(struct node *node);
 void background_free(struct node *node); /* calls `forget` for each queued job */
-/* Queues the job for its lane, and starts it if the lane is free. The job must stay allocated until its callback `done`
- * runs, or the one that replaces `done` when the node stops. */
+/* Queues the job for its lane, and starts it if the lane is free. The job must stay allocated until job->done is
+ * called, or job->forget if the node stops first. */
 void background_submit(struct node *node, struct node_background_job *job);
 /* Removes a job from its queue without calling any of its functions. Returns false if the job has already started. */
 bool background_cancel(struct node_background_job *job);

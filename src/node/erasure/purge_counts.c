@@ -1,8 +1,8 @@
-/* SPDX-License-Identifier: Apache-2.0 */
-/* Counts the deletes that are not purged yet, for the metrics only. The *old* deletes, which were applied before the
- * counting began (up to the log index last_old_index), are read from the delete log, a few at a time. The *later* ones
- * are counted when they are applied. A delete counts until the slot's purged index passes it, even if an erasure has
- * removed its bytes before.
+/* Counts, for the metrics, the deletes that are not purged yet: their messages may still be in this node's files. The
+ * counts are only in memory, so the counting begins anew after each start. Deletes from before that moment (up to the
+ * log index last_old_index) are read from the delete log into counts.old, a few at a time. Each delete after that
+ * moment is added to counts.later when it is applied. A delete counts until the slot's purged index passes it, even if
+ * an erasure has removed its bytes before.
  *
  * Terms:
  *   slot          a shard of the channels, with its own Raft log and leader. struct group is this node's state for
@@ -51,7 +51,8 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
     struct purge_counts *counts = &slot->counts;
     struct msg_deletes_sum sum = {0};
 
-    /* The first call starts the counting. From here on, purge_on_delete counts each new delete. */
+    /* The first call starts the counting. The old deletes lie between the purged index (deletes_through) and the last
+     * applied entry. From here on, purge_on_delete counts each new delete. */
     if (!counts->is_counting)
         *counts = (struct purge_counts){
             .is_counting = true, .counted_index = slot->purged.deletes_through, .last_old_index = group->applied};
@@ -78,16 +79,16 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
 void purge_counts_subtract(struct purge_counts *counts, const struct purge_part *part)
 {
-    /* The counting may have been reset during the pass, as when a copy from another node has replaced the slot's data.
-     * If so, it is now either off or has begun again after the pass's target. It is then unknown which of the counted
-     * deletes are purged. So clear the counts, and let purge_counts_read start over. */
+    /* The subtraction below needs counts that have been kept since the pass began. But they may have been reset
+     * meanwhile, for example because a copy from another node has replaced the slot's data. Then it is unknown how many
+     * of the counted deletes are purged. So clear the counts, and let purge_counts_read count again. */
     if (!counts->is_counting || counts->last_old_index > part->target) {
         *counts = (struct purge_counts){0};
         return;
     }
 
-    /* The pass has purged all old deletes, and the later ones that were counted when it began (later_at_start). If
-     * there were 5 later ones then and are 8 now, 3 remain. */
+    /* The pass has purged every delete from before it began: all of counts->old, and what counts->later had at that
+     * time (later_at_start). Only the deletes that were applied during the pass remain. */
     assert(part->later_at_start.deletes <= counts->later.deletes);
     counts->later.deletes -= part->later_at_start.deletes;
     counts->later.messages -= part->later_at_start.messages;
@@ -112,7 +113,7 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
         are_all_counted &=
             slot->purged.state != PURGED_UNREAD && slot->counts.counted_index >= slot->counts.last_old_index;
         has_old |= slot->counts.old.messages > 0;
-        purge_offer_overdue(&node->groups[i], ret);
+        purge_offer_overdue(&node->groups[i], ret); /* notes in ret if the slot's purge is past its deadline */
 
         uint64_t since_s = slot->due.oldest_unpurged_ms / 1000; /* 0: the slot has nothing to purge */
         bool is_oldest = ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s;

@@ -146,8 +146,8 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 /* Counts some of the deletes that were applied before the counting began. Reads at most *records_left records, and
  * subtracts their number from *records_left. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *records_left);
-/* Subtracts the deletes that the part has purged from the counts. The part must have purged all kinds of deletes
- * (PURGE_ALL), not only erasures. */
+/* Called when a pass has purged a slot's deletes up to the log index part->target. Subtracts them from the slot's
+ * counts of unpurged deletes. Call it only if all kinds of deletes were purged (PURGE_ALL), not just erasures. */
 void purge_counts_subtract(struct purge_counts *counts, const struct purge_part *part);
 
 #endif

@@ -508,9 +508,9 @@ struct clock_count {
     int up, down;
 };
 
-/* Counts the members of `table` that are up and down, so that check_clocks can tell whether a majority of clocks is
- * available. Members that are leaving or removed are left out. A member that has never connected does not count as
- * down. */
+/* The cluster time is derived from the clocks of a majority of the members, so a change of members must leave enough of
+ * them up (check_clocks). Counts how many members of `table` are up and how many are down. Leaves out members that are
+ * leaving or removed, or have never connected. */
 static struct clock_count count_clocks(const struct node *node, const struct members *table)
 {
     struct clock_count ret = {0};

@@ -268,7 +268,7 @@ static void publish_peers(struct node *node, const struct peer *peers, uint32_t 
     }
     node->published_cluster = membership->identity;
     node->published_replica_count = table->replica_count;
-    node->published_unadded_count = grow_count_missing(node);
+    node->published_unadded_count = grow_count_missing(node); /* in 'cluster.members', but not yet in the table */
     node->published_level = table->feature_level;
     mutex_unlock(&node->view_lock);
 }
