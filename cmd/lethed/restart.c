@@ -38,9 +38,8 @@ static enum err check_data_dir(const struct config *now, const struct config *ne
     if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which this user may not change", next->data_dir);
 
-    /* A node that runs alone can start even if recorded_options differ between `now` and `next`. It is allowed to
-     * change its name. And if cluster_id and slot_count are not configured, a start takes them from the data
-     * directory. */
+    /* Skip the comparison for a node that runs alone, because a difference need not be an error there. It may change
+     * its name. And if cluster_id and slot_count are not configured, a start takes them from the data directory. */
     if (now->members_count == 0)
         return OK;
     if (next->members_count == 0)

@@ -193,9 +193,9 @@ static int preview_and_confirm_lift(struct ctl *ctl)
     return code;
 }
 
-/* `hold lift NAME`: removes a hold. The server then deletes the messages that exceed an age or size limit and that
- * only the hold has kept. So the command first shows their number and asks for confirmation, unless --yes is given.
- * --dry-run only shows the number.
+/* `hold lift NAME`: removes a hold. The server then deletes the messages that have expired and that only the hold has
+ * kept. So the command first shows their number and asks for confirmation, unless --yes is given. --dry-run only shows
+ * the number.
  *
  * An erasure (a job that deletes messages) that was stopped by the hold does not resume by itself, so the output
  * reminds the user to repeat it. */

@@ -146,7 +146,7 @@ static void start_operation(struct request *req, struct slot_operation *operatio
 
 /* POST /v1/admin/log:compact: removes applied entries from Raft logs. The JSON body has three optional fields:
  * - slot: compact only this slot, instead of all slots.
- * - through_index: remove no entry after this index. Without the field, operation->through_index is 0 (no limit).
+ * - through_index: remove no entry after this index. Needs `slot`. If absent, operation->through_index is 0 (no limit).
  * - keep: leave at least this many of the newest entries. */
 void compact_log_run(struct request *req)
 {

@@ -1,3 +1,4 @@
+/* SPDX-License-Identifier: Apache-2.0 */
 /* The HTTP handlers of /v1/retention, which show, set and remove retention rules. A rule limits the age, number or size
  * of the messages in each channel with a given type and name prefix. Messages beyond the limits are deleted.
  *

@@ -124,8 +124,8 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
         update->counted.held_messages += answer.rules.held_messages;
         update->counted.channels += answer.rules.channels;
 
-        /* An answer may cover only a part of the slot. Save where the next query must continue: `next` is the channel,
-         * and ttl_place is the place within that channel. If the channel id is empty, the slot is done.
+        /* An answer may cover only a part of the slot. Save where it has stopped: `next` is the last channel examined,
+         * and ttl_place says where to continue if that channel is unfinished. If the id is empty, the slot is done.
          *
          * The id's bytes are freed with `arena` below, so keep a copy in update->next_id. */
         struct channel next = answer.rules.next;

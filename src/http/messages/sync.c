@@ -195,8 +195,8 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
 }
 
 /* Parses the body, {"channels": [...], "newest": N}. Creates one entry for each channel, and groups the entries by
- * slot. The optional "newest" asks for only the newest N messages of each channel. The results do not point into the
- * body or parse_arena, so the caller can free both. */
+ * slot. The optional "newest" asks for only the last N of each channel's new messages. The results do not point into
+ * the body or parse_arena, so the caller can free both. */
 static enum err read_body(struct request *req, struct sync *sync, struct arena *parse_arena, struct why *why)
 {
     const struct jvalue *body;

@@ -100,7 +100,7 @@ static void write_change_events(struct request *req, struct tail_stream *tail, c
     }
 
     /* Deletes: first the deleted ranges of seqs that none of change->records describes, and then the records. Each
-     * record gets an id of its own: write_record_event advances before_records to the record's log index. */
+     * record gets an id of its own: the position before_records, but with the record's log index. */
     for (uint32_t i = 0; i < change->deleted_count; i++) {
         bool is_last = i + 1 == change->deleted_count;
         write_range_event(req, change->deleted[i], is_last ? before_records : before_edits);
