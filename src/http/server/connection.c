@@ -162,7 +162,7 @@ static struct connection *choose_to_close(struct list *lobby)
     LIST_EACH (item, lobby) {
         struct connection *connection = CONTAINER_OF(item, struct connection, lobby_link);
         /* The list is sorted oldest first, so this connection is newer than `chosen`. Skip it if both have the same
-         * address. Without this test, the newer one would win if another thread had just raised that address's count. */
+         * address. Without this test, it would win if another thread had just raised that address's count. */
         if (chosen != NULL && connection->place.address == chosen->place.address)
             continue;
         unsigned count = atomic_load(&connection->place.address->in_lobby);
