@@ -88,8 +88,8 @@ static bool has_client_msg_no(const struct message_body *message)
 }
 
 /* Begins to fill in *plan, the zeroed working state for one APPEND. Counts the messages, and those with a
- * client_msg_no: if there are none, the search for retries is skipped later. For an import, also allocates
- * originals_found, in which look_up_all will store what it reads for each message. */
+ * client_msg_no: if there are none, the search for retries is skipped later. If messages are imported or withheld, also
+ * allocates originals_found, in which look_up_all will store what it reads for each message. */
 static void plan_init(const struct command_append *append, struct arena *arena, struct append_plan *plan)
 {
     bool has_originals = false;

@@ -377,7 +377,7 @@ static enum err record_selected_channels(struct job_source source, struct row_de
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
 
-    /* Every slot runs the job, but this job's channel id belongs to another slot. So the job selects nothing here.
+    /* Every slot runs the job. If the job's channel id belongs to another slot, the job selects nothing here.
      * foreign_consumers, the list of change feed readers that the job does not concern, is then not needed either. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;

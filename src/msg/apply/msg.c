@@ -41,7 +41,7 @@ struct msg *msg_new(const struct msg_options *options)
     msg->slot_count = options->slot_count;
 
     /* Divide the memory between the caches: up to an eighth for the user filter (which users have written in which
-     * channels), and the rest for the cache of heads. */
+     * channels), and the rest for heads and dedup ids, which share heads_max_bytes. */
     uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : DEFAULT_MEMORY_BYTES;
     uint64_t filter_bytes = MIN(memory_bytes / 8, (uint64_t)USER_FILTER_MAX_BYTES);
     msg->heads_max_bytes = memory_bytes - filter_bytes;
@@ -129,8 +129,8 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     enum err err = store_write(msg->store, msg->batch, /* sync */ false, why);
     msg->batch_count_after_last_entry = 0;
 
-    /* Tell the leader which channels to check for expired messages. The checks read the store, so the rows must be
-     * written first. */
+    /* Tell this node's retention scheduler which channels to check for expired messages. The checks read the store, so
+     * the rows must be written first. */
     expiry_publish(msg);
     return err;
 }

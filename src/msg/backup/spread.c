@@ -1,3 +1,4 @@
+/* SPDX-License-Identifier: Apache-2.0 */
 /* After a restore from a backup, makes the slots (shards) agree on the state of which each slot has its own copy:
  * delete jobs and the users that they block, the retention rules and legal holds, and the seq base
  * (STORE_SLOT_SEQ_BASE).
@@ -144,7 +145,7 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
         *digest = hash128_sub(*digest, row_delete_job_hash(spread->slot, old));
 
     /* The row of an ended job records when the job ended, and no longer names the users and channels whose messages
-     * were deleted. */
+     * were deleted. Only the name of a user who is still blocked stays. */
     if (row.state != DELETE_JOB_RUNNING) {
         if (row.ended_index == 0)
             row.ended_index = row.changed_index;

@@ -10,7 +10,8 @@
  * channels, so the answer can be "maybe", and the message then stays deleted. Two things can rule out such a job:
  * - The job has listed the numbers of its channels, and the message's channel is not among them (selects_channel).
  * - The sender's user row, which says that this user has written in the channel, is older than the job, and the job has
- *   neither removed nor listed that row. A job does one or the other for each of its users (selects_sender).
+ *   neither removed nor listed that row. A job does one or the other with the rows that it selects, unless they are too
+ *   many to list. In that case this test is not used (selects_sender).
  *
  * The cleanup of unused user rows (DROP_SENDERS) removes no row that this test needs: it waits until the deletes of the
  * user's messages have left the delete log.
@@ -164,9 +165,8 @@ const struct claim *undo_find_other_delete(const struct later_records *later, ui
     return ret;
 }
 
-/* Each delete record has the number of its channel. Returns a map from that number to the struct undone_channel,
- * for the channels that have undone deletes and exist in the source that is being read. Also fills in missing channel
- * names. The caller frees the map. */
+/* Returns a map from a channel's number to its struct undone_channel, for the channels that have undone deletes and
+ * exist in the source that is being read. Also fills in missing channel names. The caller frees the map. */
 static struct map *map_source_channels(struct msg_merge *merge)
 {
     struct map *ret = map_new();
@@ -313,8 +313,8 @@ static bool job_covers_message(const struct row_delete_job *job, const struct ro
 }
 
 /* Collects delete jobs that stay in force, and so may keep messages deleted. Reads the stored jobs that `range`
- * selects, such as all running jobs, and appends them to undo->other_jobs. Skips the jobs that the user has asked to
- * undo (undo->named_jobs). */
+ * selects, such as all running jobs, and appends them to undo->other_jobs. Skips the jobs that the operator has asked
+ * to undo (undo->named_jobs). */
 static enum err append_other_jobs(struct msg_merge *merge, struct job_range range, struct why *why)
 {
     struct undo *undo = merge->undo;

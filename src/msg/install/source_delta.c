@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Brings a replica up to date that is too far behind to catch up from the Raft log. This file runs on the sending node,
- * and selects the stored rows that have changed since the replica fell behind. These rows are called a delta.
+ * Updates a replica that is too far behind to catch up from the Raft log. This file runs on the sending node, and
+ * selects the stored rows that have changed since the replica fell behind. These rows are called a delta.
  *
  * The receiver has applied the log up to index A, the base. The snapshot of the source is at index T, the target. After
  * the slot-wide values, a delta sends what has changed in between:

@@ -181,7 +181,7 @@ static enum err collect_users_of_candidates(struct forget_planner *planner, stru
         /* A command can list at most FORGET_USERS_MAX users. A channel with more users needs further commands, so the
          * job must find the channel again later.
          *
-         * A job that selects by user, say Alice, finds the channel through Alice's user row. Her row must therefore be
+         * A job that selects a user, say Alice, finds the channel through Alice's user row. Her row must therefore be
          * removed last. So keep her apart in selected_user, and leave one place in the list free. make_commands adds
          * her once all remaining users fit into one command. */
         if (candidate->selected_user.len == 0 && is_selected_user(&planner->query->selection, from_uid))

@@ -524,7 +524,8 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
 }
 
 /* Finds the channel's messages whose ttl has expired, and adds a command that deletes them to `result`. Also moves the
- * channel's next check (result->due.due_ms) earlier if a ttl requires that. */
+ * channel's next check (result->due.due_ms) earlier if a ttl requires that. The ttl rows of these messages stay until a
+ * later check finds the messages deleted. Otherwise, if the delete failed, the messages would never expire. */
 static enum err check_ttls(struct checker *checker, struct msg_expired_channel *result, struct why *why)
 {
     const struct view *view = &checker->view;
