@@ -1,3 +1,4 @@
+/* SPDX-License-Identifier: Apache-2.0 */
 /* Runs one TCP connection between two nodes of the cluster (link.h): connects, sends and receives frames, and detects a
  * dead peer.
  *

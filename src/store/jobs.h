@@ -88,6 +88,7 @@ struct store_iter *store_iter_delete_jobs_before(struct store *store, const stru
  * channels. But the old version, with the names, stays in the files until the row is purged.
  *
  * Jobs that last changed at or before the log index purged_index are skipped, because earlier purges have covered them.
+ * If many jobs are added, the indexes of the jobs are added too.
  * Errors: as store_visit_jobs */
 MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot,
                                        uint64_t purged_index);

@@ -139,7 +139,8 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
     /* STORE_DEFAULT has the values of the node, and STORE_SLOTS the state and settings of all slots. */
     bool keys_begin_with_slot = family != STORE_DEFAULT && family != STORE_SLOTS;
     if (!keys_begin_with_slot) {
-        /* The slot's rows do not form one key range in this family. So take the whole family, which is small. */
+        /* The slot's rows do not form one key range in this family. So take the whole family, which is small. That
+         * also covers the other slots' retention rules, which can name channels of this slot. */
         append_range(purge, make_engine_key((uint8_t)family, BYTES_NONE),
                      make_engine_key((uint8_t)(family + 1), BYTES_NONE));
         return;

@@ -167,7 +167,7 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
             key.data = (const uint8_t *)rocksdb_iter_key(rows, &key.len);
 
         /* When the search gives up, `key` is the end of the range, so all unread keys are reported as garbage.
-         * Otherwise an unfinished purge could look complete. */
+         * This keeps an unfinished purge from looking complete. */
         if (is_given_up || has_passed_garbage(counters, steps_since_reset)) {
             rocks_span_include(&search->found->keys, buf_bytes(&previous_key));
             rocks_span_include(&search->found->keys, key);

@@ -2,14 +2,14 @@
 /* Tunes RocksDB either for cheap writes or for cheap *purges*, which remove the bytes of deleted rows from the files.
  * The tuning decides what a purge costs, but not whether it is complete.
  *
- * RocksDB keeps its data files (*tables*) in *levels*. New tables enter level 0, and compactions merge them into the
- * levels below. A new table spans all keys. So each purge merges level 0 with the whole level below it, the *base
- * level*, and then rewrites the tables that have the purged keys in each further level. There are two sets of sizes:
+ * RocksDB keeps its data files (*tables*) in *levels*. Flushed tables enter level 0, and compactions merge them into
+ * the levels below. A flushed table spans all keys. So each purge merges level 0 with the whole level below it, the
+ * *base level*, and then rewrites the tables with the purged keys in each further level. There are two sets of sizes:
  *
  *   for writes   A large base level, and few levels. New rows are rewritten least often.
- *   for purges   A base level of a few megabytes, and therefore more levels. The keys of a new table may overlap
- *                only overlap_bytes of the next level. A purge rewrites little, but a bulk load would write twice
- *                as much.
+ *   for purges   A base level of a few megabytes, and therefore more levels. A table that a compaction writes may
+ *                overlap only overlap_bytes of the next level. A purge rewrites little, but a bulk load would write
+ *                twice as much.
  *
  * The sizes for purges are in use while purges follow each other with few writes between them. rocks->levels has the
  * sizes in use.

@@ -1,3 +1,4 @@
+/* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps RocksDB's compactions and flushes from filling the disk. If a compaction or a flush failed for lack of space,
  * RocksDB would refuse all further writes.
  *
@@ -69,9 +70,11 @@ static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family c
     for (const char *line = level_stats; line != NULL; line = strchr(line + 1, '\n')) {
         unsigned level, files, mib;
         if (sscanf(line, "%u %u %u", &level, &files, &mib) != 3)
-            continue;                                     /* the heading */
-        uint64_t level_bytes = (mib + UINT64_C(1)) << 20; /* + 1, because mib may be rounded down */
-        if (level == 0)                                   /* always listed first */
+            continue; /* the heading */
+
+        /* Add 1, because mib may be rounded down. */
+        uint64_t level_bytes = (mib + UINT64_C(1)) << 20;
+        if (level == 0) /* always listed first */
             bytes = level_bytes;
         else
             bytes += level_bytes;

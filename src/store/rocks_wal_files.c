@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lists, measures and truncates the files of RocksDB's write-ahead log, db/NUMBER.log. The database must be closed,
- * except for rocks_wal_bytes.
+/* Lists, measures and truncates the files of RocksDB's write-ahead log, db/NUMBER.log. The database must not be open
+ * for writing, except for rocks_wal_bytes.
  *
  * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is
  * one record, which is divided into fragments so that none crosses the end of a block. This file reads them only to

@@ -649,8 +649,8 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
  * completely created. write_start_counter stores the identity later. */
 static enum err create_identity(struct store *store, const struct store_options *options, struct why *why)
 {
-    /* The caller only wants to open an existing database. This database has no identity, so its creation was never
-     * finished. */
+    /* A database without an identity is not completely created. Only a caller that may create a database may
+     * complete it. */
     if (!options->create || options->read_only)
         return why_set(why, ERR_NOT_FOUND, "creating the database was interrupted");
     if (has_row_in_default_family(store))
@@ -815,8 +815,7 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
                        options->dir);
 
     /* An open for writing replays the write-ahead log and deletes it, so check the log first. The loss of a synced
-     * batch is an error. Other damage is normal after a crash: it only clears is_wal_intact, so that the node can log a
-     * warning. */
+     * batch is an error. Other damage only clears is_wal_intact, so that the node can log a warning. */
     bool is_wal_intact = true;
     enum err err = options->read_only ? OK : prepare_wal(options, &is_wal_intact, why);
     if (err == OK)
