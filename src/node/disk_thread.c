@@ -161,7 +161,7 @@ static enum err stop_run_for_parking(struct node *node, struct disk_entry *entri
  * 1. An entry needs a damaged row. run->damage gets the error text.
  *
  * 2. An entry needs a row that is not in memory, or the job has used up its time for reading the Raft log. The
- * remaining entries are left for a later job, and run->unapplied_count gets their number. */
+ *    remaining entries are left for a later job, and run->unapplied_count gets their number. */
 static enum err apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run, struct log_reads *reads,
                           struct why *why)
 {

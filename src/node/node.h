@@ -329,7 +329,7 @@ void node_call_free_result(struct node_call *call);
 /* Starts call, which must live until on_done. After an error, on_done is not called, and nothing
  * was applied.
  * Errors: ERR_BAD_PARAMETER, ERR_QUEUE_FULL, ERR_STOPPING
- *         ERR_UNREADY  the call is a write, and the configured members do not all belong to the same cluster
+ *         ERR_UNREADY  the call is a write, and this node or another one may have the wrong data directory
  *         ERR_REMOVED, ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY, ERR_REPLACED  the cluster does not accept this node */
 MUST_USE enum err node_call_start(struct node *node, struct node_call *call, struct why *why);
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Handles the requests that only one particular node can answer. They ask that node to show or cancel a background job,
  * to compact its store, to report its state (report.h), to clear an alarm, or to *attest* an erasure: to sign a
- * statement that certain deleted messages have left its disk.
+ * statement that certain deleted messages have left the disks of all nodes.
  *
  * All these requests have the kind NODE_CALL_JOB, even if they are not about a job. A request for another node is
  * forwarded directly to that node, at most once, as a CALL_ADMIN request. No slot (shard) needs to have a leader.

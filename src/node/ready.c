@@ -443,7 +443,7 @@ static void carry_out_update(struct group *group)
     uint64_t tail_bytes_before = group->tail.bytes;
     assert(node->tail_bytes >= tail_bytes_before);
 
-    /* Detect a change of leader now, before copy_leader_and_role overwrites the old values in `group`.
+    /* Detect a change of leader now, before the steps below overwrite the group's term, leader and role.
      * group_detect_handover records whether the change was planned, so that a planned change is not reported as an
      * outage. */
     bool is_leader_changed = update.leader != group->leader || update.role != group->role;

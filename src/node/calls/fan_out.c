@@ -1,3 +1,4 @@
+/* SPDX-License-Identifier: Apache-2.0 */
 /* Sends one request to all nodes that hold a slot, and collects their answers. This is used for log compactions,
  * checks, and the status of replicas. Each node gets its own copy of the call (a *part*), and the original call ends
  * when all parts have ended. A call that asks whether a delete is purged also goes to the nodes that may have held the

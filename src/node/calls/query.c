@@ -74,7 +74,8 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
         if (id == node->options.id || id == leader || id == call->priv.node_to_avoid)
             continue;
 
-        /* Skip a node whose connection has broken, because that node is probably down. */
+        /* Skip a node whose connection has broken, because that node is probably down. A node that is only silent may
+         * be up: followers seldom send packets to each other. */
         const struct peer *peer = node_find_peer(node, id);
         if (peer != NULL && !peer->is_link_broken && send_read(group, call, id))
             return true;

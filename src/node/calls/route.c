@@ -123,7 +123,7 @@ static bool refuse_if_unable(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return true;
     }
-    if (replica_is_halted(group)) { /* the command could not be applied */
+    if (replica_is_halted(group)) { /* this replica would not apply the command */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return true;
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends a leader's stored data to a replica (the peer) that is too far behind to catch up from the Raft log. This is
- * called an install, or a catch-up. A session sends one slot to one peer.
+/* Sends a leader's stored data to a replica (the peer) that has wrong data, or is too far behind to catch up from the
+ * Raft log. This is called an install, or a catch-up. A session sends one slot to one peer.
  *
  * A session takes one snapshot of the store, at the applied index T. It sends a delta if the delete log reaches back
  * to the peer's applied index and the delta is less than half the size of the full state. Otherwise it sends the

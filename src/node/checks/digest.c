@@ -583,7 +583,7 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
 
 /* Quarantines this replica when the leader reports that the replica's digest is wrong. `verdict` has a log index and
  * the right digest for that index. The report is ignored unless it comes from the current leader, and this replica has
- * indeed recorded a different digest at that index. */
+ * indeed recorded a different digest or damaged rows at that index. */
 static void receive_verdict(struct group *group, node_id from, const struct wire_digest *verdict)
 {
     const struct comparison *comparison = checks_of(group)->comparison;

@@ -1,3 +1,4 @@
+/* SPDX-License-Identifier: Apache-2.0 */
 /* Counts, for the metrics, the deletes that are not purged yet: their messages may still be in this node's files. The
  * counts are only in memory, so the counting begins anew after each start. Deletes from before that moment (up to the
  * log index last_old_index) are read from the delete log into counts.old, a few at a time. Each delete after that

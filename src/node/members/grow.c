@@ -263,8 +263,8 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
 
 /* Called when this node meets the node `id`, which has data of the cluster `theirs`. If this node believes that it is
  * the only member, one of the two may run on the wrong data directory. This node then refuses writes, or all requests
- * if its own data is proven to be old.
- * is_probed is true if this node has connected to the other node, and false if the other node has connected here. */
+ * if its own data seems to be old. is_probed is true if this node has connected to the other node, and false if the
+ * other node has connected here. */
 static void handle_node_with_data(struct node *node, node_id id, const char *name,
                                   const struct cluster_identity *theirs, bool is_probed)
 {
@@ -475,8 +475,8 @@ enum err grow_rejection(const struct node *node)
  * node could have added that member. So this node may be running on an old copy of its data directory, from before the
  * addition.
  *
- * Called at each tick to check that suspicion. Returns true if this node must refuse all requests. Returns false if the
- * suspicion is gone, or cannot be decided yet. */
+ * Called at each tick to check that suspicion. Returns true if the directory must be treated as old. Returns false if
+ * the suspicion is gone, or cannot be decided yet. */
 static bool detect_old_directory(struct node *node)
 {
     struct unknown_member *unknown_member = &node->membership->growth.unknown_member;

@@ -2,8 +2,8 @@
 /* The *log tail* keeps the newest entries of a Raft log in memory, so that they can be sent and applied without a read
  * from disk (log_tail.h).
  *
- * The tail has the log indexes [first, next). The tail is a ring buffer whose capacity is a power of two: the place of
- * an entry is its log index modulo the capacity. */
+ * The tail has the log indexes [first, next). It is a ring buffer whose capacity is a power of two: the place of an
+ * entry is its log index modulo the capacity. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

@@ -500,7 +500,8 @@ static enum err propose_floors(struct group *group, const struct collection_plan
 }
 
 /* Loads the rows that make_plan will read into the cache, so that the loop need not wait for the disk. To do so, it
- * makes the same reads and discards the results. The delete log is known to have no record up to the index `front`.
+ * makes the reads of steps 1 and 3, and discards the results. The delete log is known to have no record up to the index
+ * `front`.
  *
  * make_plan limits its reads by values from struct group, which this function cannot use, because it may run on another
  * thread. So it passes UINT64_MAX (no limit). Reading too much is harmless. */
