@@ -246,7 +246,6 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
     struct raft_entry *entries = arena_alloc(&node->scratch, wanted_count * sizeof(*entries));
     uint64_t bytes = 0;
 
-    /* Take the entries from memory if the first one is there, and otherwise from the disk. */
     bool is_from_disk = tail_find(&group->tail, packet->first) == NULL;
     raft_index last_index = packet->first + wanted_count - 1;
     uint32_t count = is_from_disk

@@ -235,7 +235,7 @@ static enum err merge_frame_rows(struct slot_fill *slot, struct file *file, cons
 
 /* Reads one copy of the slot (an attempt) from a backup file, and stops after the next valid BEGIN frame or at the end
  * of the file. Passes the rows to the merge if attempt->feeds_merge is set. Records in `attempt` whether the copy has
- * its END frame, and the counts in that frame. */
+ * its END frame, and the counts in that frame. The BEGIN frame of this copy has been read before the call. */
 static enum err read_frames(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     struct backup_frame frame;
@@ -256,8 +256,7 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, struct sl
     }
 
     /* backup_read has failed. If a frame is damaged, save the reason for a later warning, and skip to the next intact
-     * BEGIN frame. But if the last slot has already ended, the file has extra bytes at its end, and the restore
-     * fails. */
+     * BEGIN frame. Bytes after the end of a complete backup are not skipped: they make the restore fail. */
     if (!is_damage(err) || backup_is_complete(file->reader))
         return err;
     file->damage = *why;

@@ -271,7 +271,10 @@ static bool has_no_other_snapshot(struct rocks *rocks)
 
 /* Does stage 3 for one range: searches it for garbage, compacts the garbage, and searches again, with at most
  * COMPACTIONS_MAX compactions. Sets *ret to the outcome. With CLEAN_NEEDS_NEW_SNAPSHOT, it also changes *range to the
- * keys that the next call must clean. */
+ * keys that the next call must clean.
+ *
+ * The purge holds a snapshot of its own, which defines its task: only rows that were deleted before that snapshot count
+ * as garbage. Otherwise a steady flow of deletes would keep the purge from ending. */
 static enum err clean_range(struct rocks *rocks, struct store_purge *purge, struct store_purge_range *range,
                             enum cleaning *ret, struct why *why)
 {

@@ -278,7 +278,7 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
  * are a gap between deleted ranges, so none is deleted yet. The gap is empty if from > to. totals_before: the running
  * totals at seq from - 1.
  *
- * Also extends *to_remove, whose start is 0 while it is empty, over these messages. The caller passes the gaps in
+ * Also widens the range *to_remove to include these messages. The caller begins with a zeroed range, passes the gaps in
  * ascending order, and then removes the rows of all of them at once. */
 static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to,
                              struct totals totals_before, struct range *to_remove, struct why *why)
@@ -296,7 +296,8 @@ static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint
     if (err != OK)
         return sink_fault(sink, err, "messages", why);
 
-    /* `row` is the last message in the gap, so its running totals minus totals_before cover all of them. */
+    /* `row` is the last message in the gap, so its running totals minus totals_before are the sum for the whole gap.
+     * That sum is of the messages as first stored. remove_edits subtracts what edits have changed since. */
     sink_digest_sub(sink, hash128_sub(row.totals.digest, totals_before.digest));
     if (to_remove->start == 0)
         to_remove->start = from;
