@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A disk fills until sends get 507, and gets more space, twice. Compactions were off meanwhile, so the first one is
-much larger than usual. It must not begin before it fits. The test needs 2 GiB of memory."""
+"""A disk fills until sends get 507, and gets more space, several times. Compactions were off meanwhile, so the first
+one is much larger than usual. It must not begin before it fits. The test needs 3 GiB of memory."""
 import os
 import time
 
@@ -41,11 +41,12 @@ def wait_for_compactions(cluster, node):
 
 def run(context):
     cluster, node = context.single(slot_count=1, settings={"storage": {"soft_free_bytes": "128MiB"}})
-    disk = faults.SmallDisk(context, node.data_dir, 2000)
+    disk = faults.SmallDisk(context, node.data_dir, 2700)
     disk.fill(900 * MIB)
     node.start().wait_ready()
     # A usual compaction needs 512 MiB and the reserve. 520 is too little for it, and 700 is enough even after a flush.
-    for free in (520, 700):
+    # Each round with 520 adds about 380 MiB to level 0, so three of them make its compaction far larger than 700.
+    for free in (520, 520, 520, 700):
         send_until_full(node)
         time.sleep(4)
         wait_for_compactions(cluster, node)
