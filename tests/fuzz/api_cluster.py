@@ -22,6 +22,7 @@ from tests.lib import (
     run,
     spans,
     wait_job,
+    wait_until,
 )
 from tests.system.api.lib import path_of
 
@@ -241,8 +242,14 @@ class Tenancy(TemporaryCluster):
         spare.wait_ready(path="/livez")
 
     def change_nodes(self, path, body):
-        reply = self.admin(path, body)
-        wait_job(self.node(1), "/v1/jobs/" + reply["job"])
+        """Begins a change of the nodes, and waits for its end. The job is read from slot 0. The change can move that
+        slot and its leader, so a read may get 503 for a moment."""
+        job = "/v1/jobs/" + self.admin(path, body)["job"]
+
+        def has_ended():
+            return self.node(1).insist("GET", job, expect=200).json["state"] not in ("queued", "running")
+
+        wait_until(has_ended, PATIENCE, f"{job} has ended")
 
     def add_and_drain_spare(self):
         self.change_nodes("/v1/admin/nodes", {"name": SPARE, "address": self.spare_address})
