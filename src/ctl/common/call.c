@@ -9,6 +9,8 @@
 #include "client/url.h"
 #include "ctl/common/plain.h"
 #include "ctl/common/command.h"
+#include "ctl/common/show.h"
+#include "sys/clock.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -96,10 +98,27 @@ static void print_server_errors(struct client_reply *reply, const struct why *wh
     }
 }
 
-int ctl_call(struct ctl *ctl, const struct client_request *request, struct client_reply *reply)
+enum err ctl_poll_quietly(struct ctl *ctl, const struct client_request *request, struct client_reply *reply,
+                          struct why *why)
+{
+    enum { ELECTION_PATIENCE_MS = 5000, RETRY_PAUSE_MS = 200 };
+    uint64_t retry_until_ms = clock_mono_ms() + ELECTION_PATIENCE_MS;
+
+    enum err err = client_call(ctl->client, request, reply, why);
+    while (err == OK && reply->status == 503 && clock_mono_ms() < retry_until_ms) {
+        ctl_sleep_ms(RETRY_PAUSE_MS);
+        err = client_call(ctl->client, request, reply, why);
+    }
+    return err;
+}
+
+/* Sends a request, prints any error, and returns the exit code. is_poll: a 503 is retried, as ctl_poll describes. */
+static int call_and_report(struct ctl *ctl, const struct client_request *request, bool is_poll,
+                           struct client_reply *reply)
 {
     struct why why = {0};
-    enum err err = client_call(ctl->client, request, reply, &why);
+    enum err err =
+        is_poll ? ctl_poll_quietly(ctl, request, reply, &why) : client_call(ctl->client, request, reply, &why);
     int code = err != OK ? ctl_code_of_error(err) : ctl_code_of_status(reply->status);
 
     /* If there was no reply, or only a 503, client_call may have tried several servers. Print what went wrong with
@@ -120,17 +139,24 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     return code;
 }
 
-/* Implements ctl_get and ctl_get_messages, which differ only in their JSON parser. Gets the document at `path`, and
- * prints any error. The caller passes one result pointer, and NULL for the other: ret_tree for an ordinary reply, or
+int ctl_call(struct ctl *ctl, const struct client_request *request, struct client_reply *reply)
+{
+    return call_and_report(ctl, request, /* is_poll */ false, reply);
+}
+
+/* Gets and parses the JSON document at `path`, and prints any error. is_poll: a 503 is retried for a while.
+ *
+ * The caller passes one result pointer, and NULL for the other: ret_tree for an ordinary reply, or
  * ret_messages for a reply with messages, whose payloads must be kept byte for byte. */
-static int get_and_parse(struct ctl *ctl, const char *path, json_t **ret_tree, struct jvalue **ret_messages)
+static int get_and_parse(struct ctl *ctl, const char *path, bool is_poll, json_t **ret_tree,
+                         struct jvalue **ret_messages)
 {
     struct client_reply reply;
     client_reply_init(&reply);
     const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
 
     struct why why = {0};
-    int code = ctl_call(ctl, &request, &reply);
+    int code = call_and_report(ctl, &request, is_poll, &reply);
     if (code == CTL_OK) {
         struct bytes body = buf_bytes(&reply.body);
         enum err err =
@@ -145,12 +171,17 @@ static int get_and_parse(struct ctl *ctl, const char *path, json_t **ret_tree, s
 
 int ctl_get(struct ctl *ctl, const char *path, json_t **ret_json)
 {
-    return get_and_parse(ctl, path, ret_json, NULL);
+    return get_and_parse(ctl, path, /* is_poll */ false, ret_json, NULL);
+}
+
+int ctl_poll(struct ctl *ctl, const char *path, json_t **ret_json)
+{
+    return get_and_parse(ctl, path, /* is_poll */ true, ret_json, NULL);
 }
 
 int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_json)
 {
-    return get_and_parse(ctl, path, NULL, ret_json);
+    return get_and_parse(ctl, path, /* is_poll */ false, NULL, ret_json);
 }
 
 int ctl_get_quietly(struct ctl *ctl, const char *path, json_t **ret_json)

@@ -107,7 +107,7 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
     uint64_t pause_ms = POLL_FIRST_MS;
     client_line_start(&progress_line, ctl->flags.is_quiet);
 
-    int code = ctl_get(ctl, path, &job);
+    int code = ctl_poll(ctl, path, &job);
     while (code == CTL_OK && !has_ended(job)) {
         struct buf text = BUF_INIT;
         append_job_summary(job, /* draws_bar */ progress_line.is_terminal, &text);
@@ -130,7 +130,7 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
         pause_ms = MIN(pause_ms * 2, POLL_MAX_MS);
         json_decref(job);
         job = NULL;
-        code = ctl_get(ctl, path, &job);
+        code = ctl_poll(ctl, path, &job);
     }
     client_line_end(&progress_line);
 

@@ -288,7 +288,7 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t dead
     client_line_start(&progress, ctl->flags.is_quiet);
     client_line_set(&progress, "purging", "the messages are deleted; the nodes remove them from their files");
 
-    while (!has_timed_out && client_call(ctl->client, &request, reply, /* why */ NULL) == OK && reply->status == 409) {
+    while (!has_timed_out && ctl_poll_quietly(ctl, &request, reply, /* why */ NULL) == OK && reply->status == 409) {
         json_t *problem = NULL;
         struct buf text = BUF_INIT;
         if (jtree_parse(buf_bytes(&reply->body), &problem, /* why */ NULL) == OK) {

@@ -187,6 +187,17 @@ START_TEST(test_jobs)
 }
 END_TEST
 
+START_TEST(an_election_does_not_end_the_wait_for_a_job)
+{
+    struct probe probe = {.rows = {{"GET /v1/jobs/j", "{\"code\":\"no_leader\"}", .status = 503, .times = 1},
+                                   {"GET /v1/jobs/j", "{\"id\":\"j\",\"state\":\"running\"}", .times = 1},
+                                   {"GET /v1/jobs/j", "{\"code\":\"no_leader\"}", .status = 503, .times = 2},
+                                   {"GET /v1/jobs/j", "{\"id\":\"j\",\"state\":\"done\"}"}}};
+    ck_assert_int_eq(PROBE(&probe, "job", "wait", "j"), CTL_OK);
+    ck_assert(!probe_told(&probe, "no_leader"));
+}
+END_TEST
+
 START_TEST(test_plain_words)
 {
     struct probe probe = {
@@ -258,5 +269,6 @@ END_TEST
 Suite *suite_operate(void)
 {
     return UNIT_SUITE("operate", 60, test_replicas, test_deletes_of_several_pages, test_lines_of_several_pages,
-                      test_waits_for_a_delete, test_newest_deletes, test_check, test_jobs, test_plain_words, test_log);
+                      test_waits_for_a_delete, test_newest_deletes, test_check, test_jobs,
+                      an_election_does_not_end_the_wait_for_a_job, test_plain_words, test_log);
 }

@@ -122,6 +122,14 @@ START_TEST(erase_continues_its_job)
     ck_assert(probe_sent(&probe, buf_string(&salt)) && probe_told(&probe, "node 3 (its disk is too full") &&
               !file_is_there(path));
 
+    /* An election does not end the wait for the certificate. */
+    struct probe electing = {
+        .rows = {BEGUN,
+                 probe.rows[1],
+                 {"GET /v1/jobs/" JOB "/certificate", "{\"code\":\"no_leader\"}", .status = 503, .times = 2},
+                 probe.rows[2]}};
+    ck_assert_int_eq(PROBE(&electing, ERASE, "--wait=1ms"), CTL_NOT_YET);
+
     ck_assert_int_eq(file_read("tests/fuzz/corpus/certificate/valid_job", 1 << 20, &document, NULL), OK);
     ck_assert_int_eq(
         file_write_atomic(buf_string(&salt_path), bytes_of_string("00112233445566778899aabbccddeeff\n"), 0600, NULL),
