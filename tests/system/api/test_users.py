@@ -240,9 +240,12 @@ def test_cancel(_daemon):
     with TemporaryCluster(*STEADY) as cluster:
         first = cluster.nodes[0]
         client = Client(first)
-        done = begin(client, "cay")
         job = wait_until(lambda: begin_and_cancel(client, "ann"), 120, "a job is cancelled before it ends")
         client.post(job + ":cancel", {}, expect=409)
+
+        # A step that was under way at the cancel still finishes. Another job begins after it in the log of every slot,
+        # so the counts are final when that job has begun.
+        done = begin(client, "cay")
         deleted = wait_for(client, job, "cancelled")["message_count"]
         left = figures(client, "ann")
         equal((left[0] + deleted, left[3]), (5000, False))
