@@ -4,7 +4,7 @@
     python3 -m tests.bench.limits [MEASUREMENT...] [--quick | --scale PART] [--json FILE] [--store DIR]
 
 overload     the maximum rate, then 0.9, 2 and 10 times that rate on a fixed schedule with clients that respect
-             Retry-After, and 1,024 clients that do not: accepted and refused requests, latency, memory
+             Retry-After, and 4,096 clients that do not: accepted and refused requests, latency, memory
 greedy       latency of ordinary requests beside clients that take as much as they can, in several ways
 failover     time from killing the leader of a slot to the next acknowledged write, 50 times
 idle         CPU time and memory of idle nodes with 64 and 256 slots
@@ -127,7 +127,7 @@ def overload(report, scale):
         for times in (0.9, 2, 10):
             run(f"{times} times that, 4,096 clients", "-c", 4096, "--rate", int(best * times), "--patience", "100ms")
         run("4,096 clients, closed loop", "-c", 4096)
-        run("1,024 more than fit, impatient", "-c", 4096, "--impatient")
+        run("4,096 clients, impatient", "-c", 4096, "--impatient")
         run("and after it, 256 clients", "-c", 256)
 
 
@@ -978,7 +978,9 @@ def holds(report, scale):
         ask(node, "/v1/retention/short", {"channel_type": 12, "max_age": "1s"}, timeout=60, method="PUT")
         write_channels(plain.node(1), 12, count)
         write_channels(node, 12, count, ttl="1s")
-        time.sleep(15)
+
+        # A node that has just started may purge once, after a minute. That is not a lasting cost of the hold.
+        time.sleep(max(15, 75 * scale))
         before, seconds = [plain.cpu_s()[0], held.cpu_s()[0]], max(20, 60 * scale)
         time.sleep(seconds)
         plain_s, held_s = plain.cpu_s()[0] - before[0], held.cpu_s()[0] - before[1]
@@ -990,6 +992,10 @@ def holds(report, scale):
             times=held_s / plain_s,
             alarms=len(ask(node, "/v1/alarms")["alarms"]),
         )
+
+        before_s = held.cpu_s()[0]
+        ask(node, "/v1/admin/holds/case?reason=settled&dry_run=true", timeout=60, method="DELETE")
+        show(report, "holds: a dry run of the lift", cpu_s=held.cpu_s()[0] - before_s)
 
         others = write_channels(node, 13, 200, ttl="2s")
         began = time.monotonic()
