@@ -437,7 +437,7 @@ def summary_lines(report):
             rounds = [one["per_second"] for one in report["runs"]["lethe"][row]]
             lines.append(f"| {title} | {min(rounds):,.0f} | {max(rounds):,.0f} |")
     ahead = [
-        f"- {name} is {got[name][row]['per_second'] / own[row]['per_second']:.1f} times as fast for: {title}"
+        f"- {name} is {got[name][row]['per_second'] / own[row]['per_second']:.2f} times as fast for: {title}"
         for row, title in ROWS
         for name in got
         if name != "lethe" and row in own and row in got[name] and got[name][row]["per_second"] > own[row]["per_second"]
