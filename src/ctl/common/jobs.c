@@ -308,21 +308,11 @@ static void append_check_results(const json_t *items, bool is_wide, struct buf *
                slot_counts.unchecked);
 }
 
-/* Prints the results of a check. Returns CTL_REFUSED if a slot has diverged, and otherwise CTL_UNPROVEN if some slot
- * was not compared or there are no results at all. */
-static int show_check(struct ctl *ctl, const json_t *job)
+/* Returns the verdict of a check that has ended: CTL_REFUSED if a slot has diverged, and otherwise CTL_UNPROVEN if some
+ * slot was not compared or there are no results at all. */
+static int exit_code_of_check(const json_t *job)
 {
-    const json_t *items = json_object_get(job, "items");
-    struct slot_counts slot_counts = count_slots_by_result(items);
-    struct buf out = BUF_INIT;
-    if (ctl->is_json)
-        ctl_append_tree(ctl, job, /* list */ NULL, &out);
-    else
-        append_check_results(items, ctl->flags.is_wide, &out);
-    int code = ctl_write_and_free(&out);
-    if (code != CTL_OK)
-        return code;
-
+    struct slot_counts slot_counts = count_slots_by_result(json_object_get(job, "items"));
     if (slot_counts.diverged > 0)
         return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(slot_counts.diverged, "slot").text);
 
@@ -333,6 +323,19 @@ static int show_check(struct ctl *ctl, const json_t *job)
         ctl_notice("the list lacks %s: check these slots with --slot", client_plural(left_out, "result").text);
     bool is_all_compared = slot_counts.unchecked == 0 && slot_counts.ok > 0 && left_out == 0;
     return is_all_compared ? CTL_OK : CTL_UNPROVEN;
+}
+
+/* Prints the results of a check, and returns its verdict. */
+static int show_check(struct ctl *ctl, const json_t *job)
+{
+    struct buf out = BUF_INIT;
+    if (ctl->is_json)
+        ctl_append_tree(ctl, job, /* list */ NULL, &out);
+    else
+        append_check_results(json_object_get(job, "items"), ctl->flags.is_wide, &out);
+
+    int code = ctl_write_and_free(&out);
+    return code == CTL_OK ? exit_code_of_check(job) : code;
 }
 
 /* Runs `check`, which has the server compare the replicas of each slot, or only of --slot, and prints the results. */
@@ -545,6 +548,11 @@ int ctl_run_job_wait(struct ctl *ctl)
         int show_code = show_job(ctl, job);
         code = code == CTL_OK ? show_code : code;
     }
+
+    /* A check ends as "done" even if it has found replicas that differ. A script must not take that for success. */
+    if (code == CTL_OK && strcmp(jtree_get_text(job, "kind", ""), "check") == 0)
+        code = exit_code_of_check(job);
+
     json_decref(job);
     buf_done(&path);
     return code;

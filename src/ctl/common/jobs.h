@@ -28,7 +28,8 @@ int ctl_run_job_show(struct ctl *ctl);
 /* Runs `job cancel ID`, which cancels the job after the user has confirmed that. */
 int ctl_run_job_cancel(struct ctl *ctl);
 
-/* Runs `job wait ID`, which shows the job's progress until it ends, and then its results. */
+/* Runs `job wait ID`, which shows the job's progress until it ends, and then its results. If the job is a check, the
+ * exit code is the one that `check` would give. */
 int ctl_run_job_wait(struct ctl *ctl);
 
 #endif

@@ -124,6 +124,7 @@ START_TEST(test_newest_deletes)
 }
 END_TEST
 
+#define CHECK_JOB "\"id\":\"j-1\",\"kind\":\"check\""
 #define STARTED {"POST /v1/admin/checks", "{\"id\":\"j-1\"}", 202, 0, "Location: /v1/jobs/j-1\r\n"}
 #define RUNNING                                                                                                        \
     {"GET /v1/jobs/j-1",                                                                                               \
@@ -136,26 +137,31 @@ START_TEST(test_check)
     static const struct {
         const char *job;
         int code;
-    } rows[] = {{"{\"id\":\"j-1\",\"state\":\"done\",\"items\":[{\"slot\":0,\"result\":\"ok\"}]}", CTL_OK},
-                {"{\"id\":\"j-1\",\"state\":\"done\",\"items\":[{\"slot\":0,\"result\":\"ok\"},"
+    } rows[] = {{"{" CHECK_JOB ",\"state\":\"done\",\"items\":[{\"slot\":0,\"result\":\"ok\"}]}", CTL_OK},
+                {"{" CHECK_JOB ",\"state\":\"done\",\"items\":[{\"slot\":0,\"result\":\"ok\"},"
                  "{\"slot\":1,\"result\":\"unchecked\",\"reason\":\"node_down\",\"nodes\":["
                  "{\"node\":1,\"result\":\"ok\"},{\"node\":3,\"result\":\"unchecked\"}]}]}",
                  CTL_UNPROVEN},
-                {"{\"id\":\"j-1\",\"state\":\"done\",\"items\":[{\"slot\":0,\"result\":\"diverged\","
+                {"{" CHECK_JOB ",\"state\":\"done\",\"items\":[{\"slot\":0,\"result\":\"diverged\","
                  "\"nodes\":[3]}]}",
                  CTL_REFUSED},
-                {"{\"id\":\"j-1\",\"state\":\"done\",\"items\":[]}", CTL_UNPROVEN},
-                {"{\"id\":\"j-1\",\"state\":\"done\",\"left_out_count\":1,\"items\":[{\"slot\":0,"
+                {"{" CHECK_JOB ",\"state\":\"done\",\"items\":[]}", CTL_UNPROVEN},
+                {"{" CHECK_JOB ",\"state\":\"done\",\"left_out_count\":1,\"items\":[{\"slot\":0,"
                  "\"result\":\"ok\"}]}",
                  CTL_UNPROVEN},
-                {"{\"id\":\"j-1\",\"state\":\"failed\",\"error\":\"the disk\"}", CTL_REFUSED},
-                {"{\"id\":\"j-1\",\"state\":\"cancelled\"}", CTL_REFUSED}};
+                {"{" CHECK_JOB ",\"state\":\"failed\",\"error\":\"the disk\"}", CTL_REFUSED},
+                {"{" CHECK_JOB ",\"state\":\"cancelled\"}", CTL_REFUSED}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct probe probe = {.rows = {STARTED, RUNNING, {"GET /v1/jobs/j-1", rows[i].job}}};
         ck_assert_msg(PROBE(&probe, "check") == rows[i].code, "%zu", i);
         ck_assert(probe_told(&probe, "check j-1: running 50 %, 3 s left"));
         ck_assert_msg(i != 1 || probe_said(&probe, "   1  unchecked  node 3 unchecked  it is down"), "%s", probe.out);
+
+        /* A script that waits for the check separately gets the same verdict. */
+        ck_assert_msg(PROBE(&probe, "job", "wait", "j-1") == rows[i].code, "job wait: %zu", i);
+        ck_assert_msg(PROBE(&probe, "job", "wait", "j-1", "-o", "json") == rows[i].code, "job wait -o json: %zu", i);
     }
+
     struct probe only = {.rows = {STARTED}};
     ck_assert_int_eq(PROBE(&only, "check", "--no-wait", "--slot", "4"), CTL_OK);
     ck_assert_str_eq(only.out, "j-1\n");
