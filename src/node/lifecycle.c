@@ -153,6 +153,8 @@ static void driver_new(struct node *node, const struct node_boot *boot)
 
     /* The timers of the next tick and of the once-a-second work start now. */
     driver->last_tick_ms = driver->last_each_second_ms = node->now_ms;
+
+    /* Two parts are shared with other threads: the options that can change while the node runs, and the statistics. */
     tune_new(node);
     stats_new(node);
 }

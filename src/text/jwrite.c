@@ -99,8 +99,8 @@ static const char pairs[] = "00010203040506070809101112131415161718192021222324"
 
 const char *digits_of(uint64_t value, char buffer[DIGITS_SIZE])
 {
-    /* Write from the end of the buffer, the lowest digits first, two at a time. `pairs` is the text "000102...99", so
-     * the two digits of n are at pairs + 2 * n. */
+    /* Write from the end of the buffer, the lowest digits first, two at a time. The two digits of n are at
+     * pairs + 2 * n. */
     char *at = buffer + DIGITS_SIZE - 1;
     *at = '\0';
     while (value >= 100) {

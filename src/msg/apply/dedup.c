@@ -194,9 +194,8 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     if (absent_has(msg, ret->id))
         return OK;
 
-    /* Search the store. If the dedup row is there, check whether the first message was deleted. If the row is missing,
-     * the channel may have been forgotten in the meantime. The dedup rows of a forgotten channel are kept under keys
-     * without its name, so look there too. */
+    /* If the store has no dedup row, the channel may have been forgotten in the meantime. The dedup rows of a forgotten
+     * channel are kept under keys without its name, so look there too. */
     enum err err = find_stored(msg, slot, head->channel, ret, why);
     if (err == OK && ret->found)
         err = look_up_whether_deleted(msg, head, ret, why);

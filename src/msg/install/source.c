@@ -251,7 +251,7 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
     if (!store_message_key_parse(bytes_of(writer->at.key, writer->at.key_len), &channel, &cursor_seq))
         return skip_to_next_channel(writer, channel, ret_has_more, why);
 
-    /* If the next seq is deleted, continue after its deleted range. */
+    /* Seqs that were never used are stored as deleted ranges too (skipped.c), so this finds every gap in a channel. */
     enum err err = store_find_deleted_at_or_before(source->store, source->snapshot, source->slot, channel,
                                                    cursor_seq + 1, &deleted_range);
     if (err != OK && err != ERR_NOT_FOUND)

@@ -174,7 +174,7 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
         note_blocked_by_install(group, slot);
         return OK;
     }
-    slot->install_wait.blocked_by = NULL; /* the purge waits for no install */
+    slot->install_wait.blocked_by = NULL;
 
     /* Read only what may have changed. Each new delete clears has_read_deletes, so that the delete log is read again.
      * The marker may change with any applied entry. But if the slot already waits for a purge, a newer marker would
