@@ -333,7 +333,7 @@ requests: the merging of data files in Lethe, and autovacuum in PostgreSQL.
 
 - The figures for batches are averages over the whole filling of the store, until all data is in the data files.
 - The figures for single requests leave out work that comes much later, such as removing deleted bytes from the files.
-- In PostgreSQL, a single request may have to write out a buffer that a batch has changed. That counts for the request.
+- PostgreSQL may have to write out a buffer from step 1 during a request of step 2. That cost counts for the request.
 """
 
 

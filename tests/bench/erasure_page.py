@@ -145,11 +145,14 @@ ABOUT_REAL_CHAT = f"""\
   the others are chosen at random from the history of their room.
 - Each erased user has deleted one message and edited another before, and some of their messages have expired.
 
-An erasure also rewrites the data that has arrived since the previous one. So the table shows separately what the first
-erasure after a pause costs."""
+The table also shows two cases that cost more:
+
+- The first erasure after a *pause*, a time with sends but no erasures. It has more new data to merge.
+- An erasure that also removes the user's rooms, with their names. Without a room's name, the node cannot look up which
+  files have its messages. So it rewrites the room's whole *slot*, the shard of the store that the room belonged to."""
 ABOUT_ROUTINE = """\
-**A routine purge.** The real chat goes on, without erasures. To start a routine purge, the benchmark lowers the option
-`erasure.deadline`, the time within which deleted bytes must leave the files."""
+**A routine purge.** The real chat goes on, without erasures. Deleted bytes must leave the files within the time that
+the option `erasure.deadline` sets. The benchmark shortens that time, so that a routine purge is due at once."""
 ABOUT_ROUTINE_WITH_ERASURES = "**Both at once.** Users are erased while a routine purge runs."
 ABOUT_RATIOS = f"""\
 **Ratios.** These follow from the tables above. By default, a node runs {PURGES_IN_DEADLINE} routine purges a day."""
@@ -229,7 +232,8 @@ def result_lines(report):
     if "chat_rare" in run:
         items.append(
             f"- After {run['chat_none']['seconds']:.0f} seconds without an erasure, the next one writes"
-            f" {mb_of_erasure(run, 'chat_rare'):,.0f} MB."
+            f" {mb_of_erasure(run, 'chat_rare'):,.0f} MB.\n"
+            "  It writes more because each erasure must first merge all new data into the existing files."
         )
     if "routine" in run:
         items.append(
@@ -253,14 +257,17 @@ INTRODUCTION = f"""\
 To remove the bytes of deleted messages, a node must rewrite data files. An erasure does that at once, and the routine
 purge does it later for all other deletes. This benchmark measures how much both write, and how they delay sends.
 
-One node gets {RATE:,} sends a second, in {ROOMS:,} rooms. Every {PERIOD_S} seconds, the benchmark erases a user who has
-old messages in {ROOMS_OF_USER} rooms, and waits for the certificate of erasure. Beforehand, it fills the store with
-large messages that do not compress.
+An erasure first merges all newly written data into the existing files, and then rewrites the files that have the erased
+messages. So it costs more if much was written since the previous erasure, as just after the store was filled.
+
+The benchmark fills the store of one node with large messages that do not compress. The node then gets {RATE:,} sends a
+second, in {ROOMS:,} rooms. Every {PERIOD_S} seconds, the benchmark starts an erasure, and waits for its certificate.
+It erases either one message, or a user who has old messages in {ROOMS_OF_USER} rooms.
 
 In the tables:
 
 - *MB written* is what the node passes to `write`, minus what it writes for the same workload without erasures and
-  purges. It includes some work for the sends, which the node would otherwise do later.
+  purges. It includes the merging of new data, which the node would otherwise do later.
 - *p99 of sends* is the time within which 99 % of the sends get their reply. The factor in parentheses compares it with
   the same workload without erasures and purges.
 - The *load average* shows how busy the machine was. Above the number of cores, times are less reliable.
@@ -285,7 +292,8 @@ def bulk_lines(result):
     return [
         "### A bulk load after erasures",
         "",
-        "While erasures are frequent, a node arranges its files to make them cheap. Does a bulk load suffer from that?",
+        "While erasures are frequent, a node arranges its files for cheap erasures instead of cheap writes.",
+        "This test checks whether a *bulk load*, which stores many messages at once, costs more afterwards.",
         f"The benchmark loads {result['gb']:g} GB into a store just after erasures, and into a copy that had none.",
         f"After erasures, the load wrote {written:.2f} times the bytes, and took {cpu:.2f} times the CPU time.",
         "",
@@ -299,7 +307,8 @@ def postgresql_lines(result):
         "### An erasure in PostgreSQL",
         "",
         f"PostgreSQL has {result['gb']:.1f} GB of the same large messages, and no other load. One message is deleted.",
-        "Then each statement runs, with a checkpoint after it, and the files are searched for the text.",
+        "Then each statement below runs, followed by a checkpoint. After each, the benchmark searches PostgreSQL's",
+        "tables and its write-ahead log for the text of that message.",
         "",
         "| statement | MB written | the text is still in |",
         "|---|--:|---|",

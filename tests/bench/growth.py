@@ -209,8 +209,9 @@ One node with {MEMORY_MIB} MiB for caches (`storage.memory_bytes`) is filled wit
 [a chat](benchmarks.md#a-chat-compared-with-postgresql), 1,000 in each request. At each size, 16 clients then read pages
 of up to 50 messages. All data files fit into the cache of the operating system.
 
-Each row covers the growth from the previous size to its own. The costs of a message include the background work of
-writing and merging data files. [Performance](performance.md#a-chat) shows where the time, memory and bytes go."""
+The CPU time, writes and reads per message are averages over the messages that were added since the previous row. They
+include the background work of writing and merging data files.
+[Performance](performance.md#a-chat) shows where the time, memory and bytes go."""
 NOTES = {  # the text before the table of each part
     "messages": ABOUT_MESSAGES,
     "slots": "Each slot has its own leader and its own log of writes. This test shows what more slots cost.",
@@ -306,9 +307,11 @@ SIZING_TEXT = """\
 - A message takes {bytes_each:.0f} bytes, as in the largest store above. That is on the safe side: it includes a record
   for recognizing retries, which is removed after a day by default.
 - Three nodes have a copy of each message.
-- A node has 32 GiB of memory and 2 TiB of SSD. Half of the disk stays free for logs, for merging data files, and for
-  taking over the slots of a lost node.
-- A node that replaces another one receives its data at the [default rate](reference/sizing.md#rates).
+- A node has 32 GiB of memory, of which 24 GiB serve as a cache for data files.
+- A node has 2 TiB of SSD. Half of it stays free for logs, for merging data files, and for taking over the slots of a
+  lost node.
+- A node that replaces another one receives its data at the [default rate](reference/sizing.md#rates), about 16 MiB of
+  data files a second. If that would take more than 12 hours, Lethe copies fast enough to finish in 12.
 
 | messages | one copy of all data, GiB | nodes | data on each node, GiB | hours to replace a node | slots |
 |--:|--:|--:|--:|--:|--:|
@@ -318,9 +321,9 @@ A cluster that stays at three such nodes and 64 slots meets these limits as it g
 
 {limits}
 
-Heavy traffic can set a limit earlier. The nodes need the CPU time for each request that the sections above show. And
-sends cost more once the active channels, or the ids of recent messages, outgrow
-[their cache](reference/sizing.md#memory).
+Heavy traffic can set a limit earlier. [The first section](#what-do-more-nodes-give) shows how much CPU time a request
+takes on the busiest node. Sends cost more than that once the active channels, or the records for recognizing retries,
+outgrow [their cache](reference/sizing.md#memory).
 
 ### Choosing `cluster.slot_count`
 
@@ -328,7 +331,7 @@ This option sets the number of slots. It cannot change later, so choose it for t
 the smallest power of two that meets both conditions:
 
 - **A slot has at most 8 GiB of data.** A slot is copied to another node as a whole, and Lethe allows an hour for that.
-  This size leaves a margin: copying two such slots at once takes {copy_minutes:.0f} minutes at the lowest default rate.
+  This size leaves a margin: even if two such copies share the default rate, they take {copy_minutes:.0f} minutes.
 - **There are at least 8 slots for each node.** A node leads whole slots, so with fewer the load is uneven.
 
 For example, 1,500 GiB on six nodes need 188 slots by the first condition, and 48 by the second. So choose 256.
@@ -412,7 +415,8 @@ the benchmark counts how many requests the cluster serves for each CPU second of
 differ in two ways: their nodes do not compete for processor caches, and their disks or network may set a lower limit.
 
 The load is a chat in 1,024 equally busy rooms, with {clients} clients for each node. A page has the newest 50 messages.
-A cell shows the median of the rounds, and in parentheses the lowest and the highest value.
+Each test on this page runs several times, in *rounds*. A cell shows their median, and in parentheses the lowest and the
+highest value.
 
 {setting}
 
@@ -430,7 +434,7 @@ Do not expect three times the capacity from three times the nodes, for two reaso
   the work falls only by a factor of 2.75.
 - A node that talks to eight others sends more packets, and smaller ones, than a node that talks to two.
 
-**Beyond nine nodes, the first limit is the number of slots.** This is reasoning: no larger cluster was measured. With
+**Beyond nine nodes, the first limit is the number of slots.** No larger cluster was measured, but with
 64 slots, 21 nodes are no better than 16, because in both cases the busiest node leads 4 slots. The number of slots
 cannot change later, so [choose more](#choosing-clusterslot_count) for a cluster that may outgrow nine nodes.
 
