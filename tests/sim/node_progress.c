@@ -137,10 +137,10 @@ static bool keeps_jobs_of_others(struct world *world, slot_id slot)
         return false;
 
     struct machine *machine = &world->machines[leader];
-    if (find_awaited(machine, slot, UINT64_MAX, 0).index != 0)
-        return awaits_lost_node(world, slot);
-    return world->options.node.delete_log_retention_ms > NODE_PROVEN_KEEP_MS &&
-           find_awaited(machine, slot, UINT64_MAX, NODE_PROVEN_KEEP_MS).is_proven;
+    bool cannot_get_proof = find_awaited(machine, slot, UINT64_MAX, 0).index != 0 && awaits_lost_node(world, slot);
+    bool has_recent_proof = world->options.node.delete_log_retention_ms > NODE_PROVEN_KEEP_MS &&
+                            find_awaited(machine, slot, UINT64_MAX, NODE_PROVEN_KEEP_MS).is_proven;
+    return cannot_get_proof || has_recent_proof;
 }
 
 /* Whether an ended job in (floor, max_index] stays for another slot. The records after it then stay too. */
