@@ -24,11 +24,11 @@ DIRECT = "/v1/channels/1/" + channel_of(1, SLOTS, f"{ANN}@{FRIEND}")[1]
 ROOM = "/v1/channels/2/" + channel_of(2, SLOTS, "room")[1]
 # Repeated, so that only a decompressed table has a whole payload.
 PAYLOADS = {path: os.urandom(8).hex() * 20 for path in (DIRECT, ROOM, "refused")}
-WANTED = {
+TEXTS = {
     "a payload": [text[:16].encode() for text in PAYLOADS.values()],
     "a hash of a payload": [piece for text in PAYLOADS.values() for piece in hashes_of(text.encode())],
-    "the name of the channel": [FRIEND.encode()],
 }
+WANTED = {**TEXTS, "the name of the channel": [FRIEND.encode()]}
 
 
 def ask(node, method, path, body=None, statuses=(200, 201, 202)):
@@ -76,11 +76,17 @@ def search_file(path):
         return find({path: file.read()}, WANTED)
 
 
-def try_again(node):
+def check_retries_leave_no_text(nodes):
+    """Ann sends again while she is blocked. The requests put the channel's name into the Raft log until the next purge,
+    so call this only after check_erased: a certificate does not cover later requests."""
     for path in (DIRECT, ROOM):
-        reply = send(node, path, ANN, PAYLOADS[path], "1", (200, 403))
+        reply = send(nodes[0], path, ANN, PAYLOADS[path], "1", (200, 403))
         expect(reply.status == 403 or reply.json["duplicate"], f"a retry: {reply}")
-    send(node, ROOM, ANN, PAYLOADS["refused"], "2", (403,))
+    send(nodes[0], ROOM, ANN, PAYLOADS["refused"], "2", (403,))
+
+    for node in nodes:
+        found = search(node, TEXTS)
+        expect(not found, f"after her retries, node {node.id} has {found}")
 
 
 def certify(context, nodes, job, *more):
@@ -135,11 +141,11 @@ def run(context):
         first, "POST", "/v1/messages:delete", {"from_uid": ANN, "forget_channels": True, "block": True, "erase": True}
     ).json
     retry(lambda: ask(first, "GET", DIRECT + "/messages").json["last_seq"] == 0, 90, "the channel is forgotten")
-    try_again(first)
     expect(find(read_files(down.data_dir), WANTED), "the search finds nothing on the node that is down")
     down.start().wait_ready(90)
     expect(search_file(backups["later"]), "the search does not find her in the backup")
     check_erased(context, nodes, job)
+    check_retries_leave_no_text(nodes)
     differential = back_up_since(context, nodes, backups["oldest"])
     for path in (back_up(context, nodes, "newest"), differential):
         expect(not search_file(path), f"{path} has {search_file(path)}")
@@ -152,7 +158,7 @@ def run(context):
         found = find(read_files(node.data_dir), WANTED)
         expect(not found, f"before its start, the restored node has {found}")
         check_erased(context, [node.start().wait_ready(60)], job)
-        try_again(node)  # a certificate does not cover later requests; the next purge removes their bytes
+        check_retries_leave_no_text([node])
         check_name_goes_with_block(context, [node])
         for path in (DIRECT, ROOM):
             expect(send(node, path, ANN, PAYLOADS[path], "1").json.get("is_deleted"), f"a retry is stored in {path}")
