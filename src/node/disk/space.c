@@ -87,7 +87,7 @@ struct space {
 /* Returns whether the last measurement makes this node refuse `what`. */
 static bool refuses(const struct node *node, enum refusal what)
 {
-    unsigned refusals = level_refusals[node->space->level] | reserve_refusals[node->space->reserve];
+    unsigned refusals = level_refusals[atomic_load(&node->space->level)] | reserve_refusals[node->space->reserve];
     return (refusals & what) != 0;
 }
 

@@ -37,7 +37,7 @@ static bool is_in(const struct group *group, unsigned set)
 void replica_enter(struct group *group, enum replica_state next)
 {
     assert(next < REPLICA_STATES);
-    assert(states[group->state].next & (1u << next));
+    assert(states[atomic_load(&group->state)].next & (1u << next));
     group->state = next;
     group_mark_stats_stale(group);
 }
@@ -49,7 +49,7 @@ bool replica_may(const struct group *group, enum replica_right right)
         return false;
 
     /* A replica in *amnesia* has lost log entries that it had acknowledged. It has no right in any state. */
-    return (states[group->state].rights & right) != 0 && !group->has_amnesia;
+    return (states[atomic_load(&group->state)].rights & right) != 0 && !group->has_amnesia;
 }
 
 bool replica_is_complete(const struct group *group)
