@@ -148,8 +148,9 @@ ABOUT_REAL_CHAT = f"""\
 The table also shows two cases that cost more:
 
 - The first erasure after a *pause*, a time with sends but no erasures. It has more new data to merge.
-- An erasure that also removes the user's rooms, with their names. Without a room's name, the node cannot look up which
-  files have its messages. So it rewrites the room's whole *slot*, the shard of the store that the room belonged to."""
+- An erasure that also removes the user's rooms, with their names. The names are removed before the files are rewritten,
+  so the node cannot look up which files have a room's messages. It rewrites the room's whole *slot*, the shard of the
+  store that the room belonged to."""
 ABOUT_ROUTINE = """\
 **A routine purge.** The real chat goes on, without erasures. Deleted bytes must leave the files within the time that
 the option `erasure.deadline` sets. The benchmark shortens that time, so that a routine purge is due at once."""

@@ -322,8 +322,8 @@ A cluster that stays at three such nodes and 64 slots meets these limits as it g
 {limits}
 
 Heavy traffic can set a limit earlier. [The first section](#what-do-more-nodes-give) shows how much CPU time a request
-takes on the busiest node. Sends cost more than that once the active channels, or the records for recognizing retries,
-outgrow [their cache](reference/sizing.md#memory).
+takes on the busiest node. A send takes more CPU time than shown there if the node's
+[caches](reference/sizing.md#memory) are too small for the active channels, or for the records that recognize retries.
 
 ### Choosing `cluster.slot_count`
 
