@@ -128,7 +128,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("purged", 0, SWITCH, &flags->is_purged, NULL, "show or wait until the messages are removed from the files of all replicas"),
         FLAG("confirmed", 0, SWITCH, &flags->is_confirmed, NULL, "show or wait until all consumers have confirmed the delete; not with --purged"),
         FLAG("cursor", 0, TEXT, &flags->cursor, "CURSOR", "start at this cursor, from 'changes' or 'consumer show'"),
-        FLAG("state", 0, TEXT, &flags->state, "STATE", "only jobs in this state: open (not finished, purged or confirmed), queued, running, done, held, failed or cancelled"),
+        FLAG("state", 0, TEXT, &flags->state, "STATE", "only jobs in this state: queued, running, done, held, failed or cancelled; open selects unfinished jobs, and delete jobs that have failed or still await a purge or a consumer"),
         FLAG("from-start", 0, SWITCH, &flags->is_from_start, NULL, "begin with all stored messages (default: now)"),
         FLAG("slots", 0, TEXT, &flags->slots, "N,START-END,...", "only these slots"),
         FLAG("watch", 0, OPTIONAL_TIME, &flags->watch_ms, "TIME", "repeat at this interval (default: 2s)", .min = 100, .max = DAY_MS, .is_given = &flags->has_watch),
@@ -141,7 +141,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("data-dir", 0, LIST, &flags->data_dirs, "DIR,...", "directories to search: the data directories of the nodes"),
         FLAG("no-wait", 0, SWITCH, &flags->is_no_wait, NULL, "start the job, and do not wait for its end"),
         FLAG("through-index", 0, NUMBER, &flags->through_index, "INDEX", "remove only entries up to this log index; needs --slot", .min = 1, .is_given = &flags->has_through_index),
-        FLAG("force-floor", 0, SWITCH, &flags->forces_floor, NULL, "also remove newer records, with their jobs and certificates; a replica that missed their deletes then needs a full copy"),
+        FLAG("force-floor", 0, SWITCH, &flags->forces_floor, NULL, "remove records and ended jobs however new they are; you can then get no certificate for them, and a replica that has missed these deletes must copy its whole slot"),
     };
     /* clang-format on */
     static_assert(sizeof(rows) <= sizeof(table->rows), "struct ctl_flag_table is too small");

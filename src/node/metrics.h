@@ -23,9 +23,9 @@
     X(reads_forwarded_total, "reads_forwarded_total", "Reads that another node carried out for this one.") \
     X(reads_for_others_total, "reads_for_others_total", "Reads that this node carried out for other nodes.") \
     X(apply_pauses_total, "apply_pauses_total", \
-      "Times one slot waited because a write needed data from the disk. The other slots continued.") \
+      "Times one slot waited while data for a write was loaded in the background. The other slots continued.") \
     X(apply_stalls_total, "apply_stalls_total", \
-      "Times all slots waited because a write needed data that had not stayed in the cache.") \
+      "Times all slots waited, because data for a write had left the cache again and was loaded in the foreground.") \
     X(packets_dropped_total, "packets_dropped_total", \
       "Raft packets not sent to other nodes: a connection was down, a queue was full, or entries could not be read.") \
     X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
@@ -77,7 +77,7 @@
     X(slots_full, "slots_full", \
       "Slots led by this node that refuse new messages, because this node or too many replicas lack disk space.") \
     X(unpurged_since_s, "erasure_oldest_pending_timestamp_seconds", \
-      "Since when deleted or refused messages have waited for a purge on this node; 0 if none waits.") \
+      "Since when bytes, such as those of deleted messages, have waited for a purge on this node; 0 if none wait.") \
     X(unpurged_deletes, "erasure_pending_deletes", "Deletes whose messages may still be in files of this node.") \
     X(unpurged_messages, "erasure_pending_messages", "Deleted messages that may still be in files of this node.") \
     X(unpurged_bytes, "erasure_pending_bytes", \
@@ -85,7 +85,7 @@
     X(consumer_lag_s, "consumer_lag_seconds", \
       "Age of the oldest delete that a consumer has not confirmed, in the slots that this node leads.") \
     X(last_backup_s, "last_backup_timestamp_seconds", \
-      "Time at which the last complete backup of the cluster ended, in seconds since 1970; 0: there was none.") \
+      "Time at which the last backup (full or differential) ended, in seconds since 1970; 0: there was none.") \
     X(last_full_backup_s, "last_full_backup_timestamp_seconds", \
       "Time at which the last full backup of the cluster ended, in seconds since 1970; 0: there was none.") \
     X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which new messages are refused.")

@@ -58,7 +58,8 @@ static json_t *overdue_json(node_id node, const char *work, const struct node_ov
 void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
     metrics_head(out, prefix, "background_overdue_seconds", "gauge",
-                 "How late this kind of background work is, such as purges; 0 if it is on time.");
+                 "How late this kind of background work is, such as purges; 0 if it is on time. "
+                 "blocked_by gives the reason, such as replica_behind.");
     for (int work = 0; work < NODE_WORKS; work++) {
         const struct node_overdue *item = &metrics->overdue[work];
         buf_printf(out, "%sbackground_overdue_seconds{work=\"%s\",blocked_by=\"%s\"} %" PRIu64 "\n", prefix,

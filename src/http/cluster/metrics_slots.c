@@ -185,8 +185,8 @@ static void write_replica_totals(struct buf *out, const char *prefix, const stru
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %" PRIu64 "\n", prefix, checked_names[i], sums->checked[i]);
 
     write_gauge(out, prefix, "replica_lag_count",
-                "Voting replicas of slots led by this node that lag by more than cluster.replica_lag_threshold, "
-                "or are down with an unknown lag.",
+                "Replicas of slots led by this node that lag by more than cluster.replica_lag_threshold, "
+                "or are down with an unknown lag. Replicas that are still being added do not count.",
                 sums->lagging);
 }
 
