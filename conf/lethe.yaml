@@ -38,7 +38,7 @@ http:
   # Host and port at which clients reach this node. Tools that connect to each node use it, such as 'lethectl backup'. If empty, it is http.listen, with 0.0.0.0 or [::] replaced by the host of this node in cluster.members.
   # Must be a string. Applied by a restart.
   #advertise: ""
-  # Number of threads that serve client connections. On a larger machine, the default rises to half the number of processors, up to 32, if there are 256 MiB of memory for each thread.
+  # Number of threads that serve client connections. On a larger machine, the default rises to half the number of processors, but to at most 32, and at most one for each 256 MiB of memory.
   # Must be a whole number, from 1 to 128 threads. Applied by a restart.
   #threads: 2
   # Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. On a small machine or container, the default is lowered to 4 for each MiB of memory.
@@ -59,7 +59,7 @@ http:
   # Time limit for processing a request.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 10ms to 1h. Applied by a reload (SIGHUP).
   #request_timeout: 10s
-  # Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens refuses unknown names in the Host header; it accepts the host names of these origins.
+  # Origins whose web pages may send requests, such as https://app.example.org; * allows all. To prevent DNS rebinding, a node without access tokens refuses requests for domain names that are not in its configuration. To allow such a name, list it here.
   # Must be a list. Applied by a restart.
   #cors_origins: []
 
@@ -77,7 +77,7 @@ cluster:
   # Name of the cluster, the same on all nodes.
   # Must be a string. Cannot be changed later.
   #name: "lethe"
-  # Address and port at which this node listens for the other nodes. If empty, the node uses its address in cluster.members. If that is a host name and not an IP address, the node listens at its port on all interfaces.
+  # Address and port at which this node listens for the other nodes. If empty, the node uses its address in cluster.members. If that is a host name and not an IP address, the node listens on all interfaces, at the port of that address.
   # Must be a string. Applied by a restart.
   #listen: ""
   # Host and port at which the other nodes reach this node. Empty: its address in cluster.members.
@@ -134,7 +134,7 @@ cluster:
     # Minimum time to keep entries.
     # Must be a whole number, from 0 to 87600 hours. Applied by a reload (SIGHUP).
     #keep_hours: 48
-    # Minimum number of entries to keep, applied or not. It has an effect only if it is above keep_applied_logs.
+    # Minimum total number of entries to keep. It is a lower bound in case you set keep_applied_logs very low. Entries that are not applied yet always stay.
     # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #min_keep_logs: 10000
     # Maximum size of the log of a slot. It takes precedence over the minimums.

@@ -63,7 +63,7 @@ struct config_list {
     MAIN(http_advertise, "http.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which clients reach this node. Tools that connect to each node use it, such as 'lethectl backup'. If empty, it is http.listen, with 0.0.0.0 or [::] replaced by the host of this node in cluster.members.") \
     HTTP(threads, "http.threads", NUMBER, 2, 1, 128, "threads", RESTART, \
-      "Number of threads that serve client connections. On a larger machine, the default rises to half the number of processors, up to 32, if there are 256 MiB of memory for each thread.") \
+      "Number of threads that serve client connections. On a larger machine, the default rises to half the number of processors, but to at most 32, and at most one for each 256 MiB of memory.") \
     HTTP(max_connections, "http.max_connections", NUMBER, 16000, 1, 64000, "connections", RELOAD, \
       "Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. On a small machine or container, the default is lowered to 4 for each MiB of memory.") \
     HTTP(max_connections_per_address, "http.max_connections_per_address", NUMBER, 0, 0, 64000, "connections", RELOAD, \
@@ -77,7 +77,7 @@ struct config_list {
     HTTP(request_timeout_ms, "http.request_timeout", TIME, 10000, 10, CONFIG_HOUR_MS, "", RELOAD, \
       "Time limit for processing a request.") \
     HTTP(cors_origins, "http.cors_origins", LIST, {0}, 0, 16, "", RESTART, \
-      "Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens refuses unknown names in the Host header; it accepts the host names of these origins.") \
+      "Origins whose web pages may send requests, such as https://app.example.org; * allows all. To prevent DNS rebinding, a node without access tokens refuses requests for domain names that are not in its configuration. To allow such a name, list it here.") \
     HTTP(tls_certificate, "http.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the certificate of this node and its chain. It is read again when it changes. Empty: HTTP without TLS.") \
     HTTP(tls_key, "http.tls.key", TEXT, "", 0, 4096, "", RESTART, \
@@ -85,7 +85,7 @@ struct config_list {
     NODE(cluster_id, "cluster.name", TEXT, "lethe", 1, 64, "", CREATION, \
       "Name of the cluster, the same on all nodes.") \
     MAIN(cluster_listen, "cluster.listen", TEXT, "", 0, 255, "", RESTART, \
-      "Address and port at which this node listens for the other nodes. If empty, the node uses its address in cluster.members. If that is a host name and not an IP address, the node listens at its port on all interfaces.") \
+      "Address and port at which this node listens for the other nodes. If empty, the node uses its address in cluster.members. If that is a host name and not an IP address, the node listens on all interfaces, at the port of that address.") \
     MAIN(cluster_advertise, "cluster.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which the other nodes reach this node. Empty: its address in cluster.members.") \
     MAIN(cluster_members, "cluster.members", LIST, {0}, 0, 64, "", RESTART, \
@@ -120,7 +120,7 @@ struct config_list {
     NODE(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, 48, 0, 87600, "hours", RELOAD, \
       "Minimum time to keep entries.") \
     NODE(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, 10000, 0, 1000000000, "entries", RELOAD, \
-      "Minimum number of entries to keep, applied or not. It has an effect only if it is above keep_applied_logs.") \
+      "Minimum total number of entries to keep. It is a lower bound in case you set keep_applied_logs very low. Entries that are not applied yet always stay.") \
     NODE(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, 64 * CONFIG_MIB, CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Maximum size of the log of a slot. It takes precedence over the minimums.") \
     NODE(delete_log_retention_ms, "delete_log.retention_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \

@@ -70,7 +70,7 @@
     X(submit_queue_depth, "submit_queue_depth", "Operations waiting for the node's event loop.") \
     X(open_calls, "open_calls", "Reads, writes and other operations in progress in the node.") \
     X(log_max_bytes, "raft_log_limit_bytes", \
-      "Size above which the Raft log of a slot is compacted: cluster.raft_log_retention.max_bytes.") \
+      "Size above which the Raft log of a slot drops its oldest entries: cluster.raft_log_retention.max_bytes.") \
     X(tail_bytes, "raft_tail_bytes", "Size of the log entries kept in memory.") \
     X(peer_queued_bytes, "peer_queued_bytes", "Bytes waiting to be sent to other nodes.") \
     X(unapplied_entries, "unapplied_entries", "Entries in the Raft logs of this node that it has not applied yet.") \
@@ -81,7 +81,7 @@
     X(unpurged_deletes, "erasure_pending_deletes", "Deletes whose messages may still be in files of this node.") \
     X(unpurged_messages, "erasure_pending_messages", "Deleted messages that may still be in files of this node.") \
     X(unpurged_bytes, "erasure_pending_bytes", \
-      "Size of the deleted messages that may still be in files of this node, before compression. Unknown while some of them were deleted before the start of the process.") \
+      "Size of the deleted messages that may still be in files of this node, before compression. Unknown if any of them was deleted before the node last started.") \
     X(consumer_lag_s, "consumer_lag_seconds", \
       "Age of the oldest delete that a consumer has not confirmed, in the slots that this node leads.") \
     X(last_backup_s, "last_backup_timestamp_seconds", \

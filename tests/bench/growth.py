@@ -354,7 +354,7 @@ def sizing_lines(bytes_each):
     limits = [
         (page_cache, "the data outgrows the memory. Old pages, and the first send to a quiet room, wait for the disk"),
         (3600 * copy_rate, "replacing a node takes more than an hour"),
-        (64 * slot, "a slot has more than the 8 GiB that are recommended below"),
+        (64 * slot, "a slot has more than the 8 GiB that are [recommended](#choosing-clusterslot_count)"),
         (disk, "the disks of three nodes are half full"),
     ]
 

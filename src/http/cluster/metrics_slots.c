@@ -26,7 +26,7 @@ struct slot_gauge {
 static const struct slot_gauge slot_gauges[] = {
     {"raft_log_count", "Entries in the Raft log of the slot.", FIELD(log_count)},
     {"raft_log_size_bytes",
-     "Size of the entries in the Raft log of the slot. After a restart or a compaction, it is an estimate.",
+     "Size of the entries in the Raft log of the slot. It is an estimate after a restart or a removal of entries.",
      FIELD(log_bytes)},
     {"raft_log_first_index",
      "Index of the first entry in the Raft log of the slot; the last index plus 1 if the log is empty.",
@@ -243,7 +243,7 @@ static void write_slot_totals(struct buf *out, const char *prefix, const struct 
                 "Slots that this node does not serve, because its replica differs from the majority.",
                 sums->quarantined);
     write_gauge(out, prefix, "slots_undecided",
-                "Slots led by this node whose replicas differ, while no majority is equal. New messages "
+                "Slots led by this node whose replicas differ, with no majority for one version. New messages "
                 "are refused.",
                 sums->undecided);
 }

@@ -329,8 +329,8 @@ static enum delete_job_state next_state(enum delete_job_state state, enum delete
     return DELETE_JOB_RUNNING;
 }
 
-/* Appends the number (row_channel.number) of each channel that has selection->channel_id. There is at most one for each
- * channel type. */
+/* Finds the selected channels whose id is selection->channel_id; there is at most one for each channel type. Appends
+ * their internal numbers (row_channel.number), by which an ended job can refer to them without their names. */
 static enum err list_channels_with_id(struct job_source source, const struct selection *selection, struct buf *numbers)
 {
     struct store_value value;
