@@ -23,9 +23,9 @@
     X(reads_forwarded_total, "reads_forwarded_total", "Reads that another node carried out for this one.") \
     X(reads_for_others_total, "reads_for_others_total", "Reads that this node carried out for other nodes.") \
     X(apply_pauses_total, "apply_pauses_total", \
-      "Times one slot waited while data for a write was loaded in the background. The other slots continued.") \
+      "Times a write made its slot wait for a disk read. The other slots continued.") \
     X(apply_stalls_total, "apply_stalls_total", \
-      "Times all slots waited, because data for a write had left the cache again and was loaded in the foreground.") \
+      "Times a write made all slots of this node wait for a disk read.") \
     X(packets_dropped_total, "packets_dropped_total", \
       "Raft packets not sent to other nodes: a connection was down, a queue was full, or entries could not be read.") \
     X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
@@ -77,7 +77,7 @@
     X(slots_full, "slots_full", \
       "Slots led by this node that refuse new messages, because this node or too many replicas lack disk space.") \
     X(unpurged_since_s, "erasure_oldest_pending_timestamp_seconds", \
-      "Since when bytes, such as those of deleted messages, have waited for a purge on this node; 0 if none wait.") \
+      "Time since which deleted data has waited for a purge on this node, in seconds since 1970; 0 if none waits.") \
     X(unpurged_deletes, "erasure_pending_deletes", "Deletes whose messages may still be in files of this node.") \
     X(unpurged_messages, "erasure_pending_messages", "Deleted messages that may still be in files of this node.") \
     X(unpurged_bytes, "erasure_pending_bytes", \

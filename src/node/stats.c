@@ -40,7 +40,6 @@ struct views {
 
 static void publish_groups(struct node *node);
 
-/* Allocates the views. */
 void stats_new(struct node *node)
 {
     struct views *views = alloc_zero(sizeof(*views));

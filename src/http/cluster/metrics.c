@@ -75,7 +75,8 @@ static void write_node_metrics(struct buf *out, const char *prefix, const struct
 static void write_replica_catchups(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
     metrics_head(out, prefix, "catchup_total", "counter",
-                 "Catch-ups completed by this node as leader, by mode and reason.");
+                 "Catch-ups completed by this node as leader. The mode says what it sent: log (entries), "
+                 "delta (the changed data) or full (all data of the slot).");
     for (int mode = 0; mode < NODE_CATCHUP_MODES; mode++)
         for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++)
             buf_printf(out, "%scatchup_total{mode=\"%s\",reason=\"%s\"} %" PRIu64 "\n", prefix,

@@ -175,12 +175,14 @@ static void write_gauge(struct buf *out, const char *prefix, const char *name, c
 static void write_replica_totals(struct buf *out, const char *prefix, const struct sums *sums)
 {
     metrics_head(out, prefix, "replicas", "gauge",
-                 "Follower replicas of slots led by this node, by replication state.");
+                 "Follower replicas of slots led by this node, by state: replicate (the normal state), probe (the "
+                 "leader looks for its last entry), delta or full (in a catch-up), or down.");
     for (size_t i = 0; i < ARRAY_LEN(state_names); i++)
         buf_printf(out, "%sreplicas{state=\"%s\"} %" PRIu64 "\n", prefix, state_names[i], sums->states[i]);
 
     metrics_head(out, prefix, "replicas_compared", "gauge",
-                 "Follower replicas of slots led by this node, by the result of their last comparison.");
+                 "Follower replicas of slots led by this node, by the result of their last comparison: ok, diverged "
+                 "or unchecked.");
     for (size_t i = 0; i < ARRAY_LEN(checked_names); i++)
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %" PRIu64 "\n", prefix, checked_names[i], sums->checked[i]);
 

@@ -486,9 +486,8 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* A message can get here without its payload. For example, the leader expects an import into a forgotten channel to
-     * be refused, and removes the payload to keep erased text out of the Raft log. But then an earlier message of the
-     * same command creates the channel again, so the checks above pass. ERR_BUSY makes the client send the message
+    /* The leader withholds the payload of a message that it expects to be refused, to keep erased text out of the Raft
+     * log. If the message has passed the checks after all, there is nothing to store. ERR_BUSY makes the client send it
      * again. */
     if (original->is_withheld) {
         result->err = ERR_BUSY;

@@ -5,23 +5,21 @@
  * A request for one channel is found in the delete log. Its record has all that the request asked for, even messages
  * that were gone already (apply/delete.c).
  *
- * A job deletes the messages of some users or channels, but records only the messages that still existed. So the undo
- * must test whether the job's conditions select the message. An ended job no longer stores the names of its users and
- * channels, so the answer can be "maybe", and the message then stays deleted. Two things can rule out such a job:
- * - The job has listed the numbers of its channels, and the message's channel is not among them (selects_channel).
- * - The sender's user row, which says that this user has written in the channel, is older than the job, and the job has
- *   neither removed nor listed that row. A job does one or the other with the rows that it selects, unless they are too
- *   many to list. In that case this test is not used (selects_sender).
+ * A delete job covers many channels, and records only the messages that still existed. So the undo must test whether
+ * the job's conditions select the message. An ended job no longer stores the names of its users and channels, so the
+ * answer can be "maybe". The message then stays deleted.
  *
- * The cleanup of unused user rows (DROP_SENDERS) removes no row that this test needs: it waits until the deletes of the
- * user's messages have left the delete log.
- *
- * Terms: An undo reads sources (backups or data directories), of which the newest, the decider, says what exists. A
- * record is an item of the delete log. A seq is the number of a message in its channel. A claim is a range of seqs that
- * one record covers. A demand is what a delete by number or by time asks for: the messages up to a seq, perhaps only
- * those before a time. The names that an ended job no longer stores are withheld. To forget a channel is to remove it
- * and its name from all rows. A survey (undo_survey) searches the delete log for the undone records, and is repeated
- * when a source has added rows. A legal hold protects messages from deletion. */
+ * Terms:
+ *   source      a backup or a data directory that the undo reads
+ *   decider     the newest source. It says which messages exist
+ *   record      an item of the delete log
+ *   seq         the number of a message in its channel
+ *   claim       a range of seqs that one record covers
+ *   demand      what a delete by number or by time asks for: the messages up to a seq, perhaps only those before a time
+ *   withheld    said of a name that an ended job no longer stores
+ *   forget      to remove a channel and its name from all rows
+ *   survey      a search of the delete log for the undone records. It is repeated when a source has added rows
+ *   legal hold  an order that protects messages from deletion */
 #include <stdlib.h>
 
 #include "msg/backup/undoing.h"
@@ -281,7 +279,8 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
      * removed, or listed in job->left_rows. So if the row is older than the job, still exists, and is not listed, the
      * job did not select this user.
      *
-     * lists_left_rows says that the list is complete. A missing row (NO_USER_ROW) is never older than the job. */
+     * lists_left_rows says that the list is complete. A missing row (NO_USER_ROW) is never older than the job. The
+     * cleanup of unused user rows (DROP_SENDERS) keeps a row while the user's deletes are in the delete log. */
     bool can_use_row = job->lists_left_rows && sender->user_row.log_index < job->log_index;
     if (can_use_row && !list_has(job->left_rows, user_row_id(&sender->user_row)))
         return NO;

@@ -209,7 +209,8 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
 {
     const struct purge_due *due = &slot->due;
     if (kind == PASS_URGENT) {
-        /* An erasure is due at once. A dropped replica waits a little, so that one pass covers many slots. */
+        /* An erasure is due at once. The rows of a replica that this node has dropped are urgent too, because later
+         * erasures no longer reach them. They wait a little, so that one pass covers many dropped slots. */
         bool is_dropped = slot->purged.state == PURGED_DROPPED;
         return due->is_urgent || (is_dropped && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS);
     }

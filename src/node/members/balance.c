@@ -286,12 +286,10 @@ void balance_each_second(struct node *node)
 {
     check_transfer_results(node);
 
-    /* Do not balance if that is turned off, or while this node has disk trouble or is shutting down. */
     bool has_disk_trouble = disk_is_slow(node) || space_is_low(node);
     if (!node->options.balance || has_disk_trouble || atomic_load_explicit(&node->draining, memory_order_relaxed))
         return;
 
-    /* List all nodes in the plan, each with its capacity. */
     struct node_leader_move moves[MOVES_MAX];
     struct node_leader_plan plan = {.moves = moves};
     uint32_t capacity[NODE_MEMBERS_MAX];
