@@ -294,8 +294,8 @@ def result_lines(report):
     sizes = " and ".join(f"{size:,}" for size in sorted({run["messages"] for run in runs}))
     lines = [
         "**A chat, [compared with PostgreSQL](#a-chat-compared-with-postgresql).** The table divides the cost in Lethe",
-        f"by that in PostgreSQL, so below 1 Lethe is cheaper. The stores have {sizes} messages.",
-        "A cell shows a range if the result depends on the size of the store.",
+        "by that in PostgreSQL, so below 1 Lethe is cheaper.",
+        f"Each cell covers the results for stores of {sizes} messages.",
         "",
         f"| Lethe / PostgreSQL | {' | '.join(map(nodes_text, counts))} |",
         "|---" + "|--:" * len(counts) + "|",
@@ -328,26 +328,27 @@ statements and settings are in `tests/bench/postgresql`. With three nodes, it ha
 synced each commit. Its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for
 its caches, and the machine has more memory than the files need.
 
-CPU time and bytes written are sums over all processes of all nodes. They include the background work that follows the
-requests: the merging of data files in Lethe, and autovacuum in PostgreSQL.
-
-- The figures for batches are averages over the whole filling of the store, until all data is in the data files.
-- The figures for single requests leave out work that comes much later, such as removing deleted bytes from the files.
-- PostgreSQL may have to write out a buffer from step 1 during a request of step 2. That cost counts for the request.
+CPU time and bytes written are sums over all nodes. They include background work: the merging of data files in Lethe,
+and autovacuum and delayed writes in PostgreSQL. The cost of a delete does not include removing its bytes from the
+files, which happens much later.
 """
 
 
 def page_lines(report):
     lines = ["## A chat, compared with PostgreSQL", "", METHOD]
     if report["rounds"] == 1:
-        lines.append("The figures are from one round.")
+        lines.append("Each figure was measured once.")
     else:
         lines.append(f"The figures are medians of {report['rounds']} rounds, with their range in parentheses.")
 
     for run in report["runs"]:
         lines += table(run, report["is_quiet"])
+    return lines + [""]
 
-    origin = f"Machine: {report['machine']}. Command: `{report['command']}`. Versions: {report['versions']}."
-    if not report["is_quiet"]:
-        origin += " Other programs ran on the machine, so rates are left out."
-    return lines + ["", origin, ""]
+
+def origin_lines(title, origin, *notes):
+    """Says where and how the figures of a section were measured."""
+    items = [f"Machine: {origin['machine']}", f"Command: `{origin['command']}`", *notes]
+    if not origin.get("is_quiet", True):
+        items.append("Other programs ran on the machine, so times are less reliable than byte counts")
+    return [f"{title}:", "", *(f"- {item}" for item in items), ""]

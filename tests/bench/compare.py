@@ -481,9 +481,9 @@ ABOUT_WORKLOADS = """\
 The systems do not all do the same work:
 
 - NATS and Redis promise less with a reply, as the last column shows.
-- Lethe gets HTTP and JSON from `lethe-bench`. The others get their own protocols from `tests/bench/peers`.
+- Lethe gets HTTP and JSON. The others get their own protocols.
 - In *bulk writes*, Lethe gets batches of 100 messages, as one JSON document or as one line for each message (NDJSON).
-  The other systems get single messages, of which each connection has 100 in progress.
+  The other systems get single messages, 100 at a time on each connection.
 - A *linearizable* read sees every write that was acknowledged before it. A read from the *local replica* returns what
   one node has, which may be older.
 
@@ -498,11 +498,6 @@ def rates_lines(report):
         "",
         "This comparison runs three nodes of a system and the load generator on one machine, one system at a time.",
         f"The results are medians of {report['rounds']} rounds of {report['seconds']} seconds.",
-        "",
-        (
-            f"Machine: {report['machine']}. Command: `{report['command']}`. CPU time used by other virtual machines,"
-            f" per round: {', '.join(f'{percent:.0f} %' for percent in report['steal_percent'])}."
-        ),
         "",
         "| system | version | settings | a successful reply means |",
         "|---|---|---|---|",
@@ -538,7 +533,7 @@ def rates_lines(report):
     lines += summary_lines(report)
     lines += [
         "",
-        "Memory of the largest node at the end: "
+        "Highest memory use of a node at the end: "
         + ", ".join(f"{name} {report['memory_mib'][name]:.0f} MiB" for name in names)
         + ".",
         "",
@@ -571,6 +566,12 @@ ratios.
 A *node* is one server. A *send* stores one message in a *channel*, such as a chat room, and a *batch* stores many
 messages with one request. A *page* is a read of consecutive messages.
 """
+ABOUT_ORIGINS = """\
+## How the benchmarks ran
+
+Each machine is listed with Lethe's option [`storage.disk_jobs`](reference/options.md), which chooses the thread for
+small disk writes. By default, Lethe uses `loop` on machines with up to four cores.
+"""
 HOW_TO_REPEAT = """\
 ## Measure it yourself
 
@@ -587,19 +588,24 @@ To write to another file instead, add `--output FILE` to `ARGS`. All figures are
 
 def write_page(path, report):
     """Writes the results in brief, and then a section for each comparison that the report has."""
-    results, sections = [], []
+    results, sections, origins = [], [], [ABOUT_ORIGINS]
     if "chat" in report:
         results += chat.result_lines(report["chat"])
         sections += chat.page_lines(report["chat"])
+        origins += chat.origin_lines("The chat", report["chat"], f"Versions: {report['chat']['versions']}")
     if "erasures" in report:
         results += erasure_page.result_lines(report["erasures"])
         sections += erasure_page.page_lines(report["erasures"])
+        origins += erasure_page.origin_lines(report["erasures"])
     if "medians" in report:
         results += rates_result_lines(report)
         sections += rates_lines(report)
+        steal = ", ".join(f"{percent:.0f} %" for percent in report["steal_percent"])
+        note = f"CPU time used by other virtual machines, per round: {steal}"
+        origins += chat.origin_lines("The comparison with etcd, RabbitMQ, NATS and Redis", report, note)
 
     with open(path, "w", encoding="utf8") as file:
-        file.write("\n".join(["# Benchmarks", "", INTRODUCTION, *results, *sections, HOW_TO_REPEAT]))
+        file.write("\n".join(["# Benchmarks", "", INTRODUCTION, *results, *sections, *origins, HOW_TO_REPEAT]))
     print(f"wrote {path}")
 
 

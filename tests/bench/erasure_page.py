@@ -4,8 +4,9 @@
 A report has one result for each size of the store and for each comparison. They can come from different runs, so each
 has its own `origin`. A ratio never combines two results.
 """
+from . import chat
 from .erasure_stores import ROOMS, ROOMS_OF_USER
-from .erasures import COMPARISONS, PERIOD_S, RATE, RECENT_S
+from .erasures import COMPARISONS, PERIOD_S, RATE
 
 PURGES_IN_DEADLINE = 2  # a routine purge is due after half of erasure.deadline
 QUIET_CHAT = ("chat_none", "chat_between", "chat_before_forget")
@@ -89,13 +90,13 @@ def load_row(*names):
 
 
 RATIOS = {
-    "bytes written to erase a user in the real chat, relative to sends alone": lambda run: (
+    "bytes written to erase a user in the realistic chat, relative to sends alone": lambda run: (
         f"{mb_of_erasure(run, 'chat_user') / mb_of_erasure(run, 'user'):.1f} x"
     ),
     "wait for a certificate during a routine purge, relative to other times": lambda run: (
         f"{run['routine_user']['wait_s'] / run['chat_user']['wait_s']:.1f} x"
     ),
-    "p99 of sends in the real chat, relative to no erasures": lambda run: f"{p99_ratio(run, 'chat_user'):.1f} x",
+    "p99 of sends in the realistic chat, relative to no erasures": lambda run: f"{p99_ratio(run, 'chat_user'):.1f} x",
     "bytes written by a day's routine purges, relative to the store's size": lambda run: f"{routine_ratio(run):.1f} x",
 }
 PLAIN = {
@@ -111,7 +112,7 @@ REAL_CHAT = {
     **cost_rows("erasing a user", "chat_user"),
     **cost_rows("the first erasure after a pause", "chat_rare"),
     "length of that pause, seconds": figure("chat_none", "seconds", 0),
-    **cost_rows("erasing a user and the names of their rooms, after a pause", "chat_forget"),
+    **cost_rows("erasing a user and their rooms, after a pause", "chat_forget"),
     "p99 of sends without erasures, ms": lambda run: f"{quiet_p99_ms(run, 'chat_user'):.1f}",
     **p99_row("while users are erased", "chat_user"),
     **rate_rows("without erasures", "chat_none"),
@@ -137,23 +138,16 @@ ROUTINE_WITH_ERASURES = {
 }
 
 ABOUT_PLAIN = "**Sends alone.** In this workload, the node gets only the sends and the erasures."
-ABOUT_REAL_CHAT = f"""\
-**The real chat.** This workload adds ordinary deletes, whose bytes are still in the files when an erasure begins:
-
-- Old messages of all rooms expire as fast as new ones arrive.
-- For each 100 sends, one message is deleted and one is edited. Half of these messages are {RECENT_S} seconds old, and
-  the others are chosen at random from the history of their room.
-- Each erased user has deleted one message and edited another before, and some of their messages have expired.
+ABOUT_REAL_CHAT = """\
+**A realistic chat.** This workload adds ordinary deletes and edits. Old messages of all rooms expire as fast as new
+ones arrive. For each 100 sends, one message is deleted and one is edited.
 
 The table also shows two cases that cost more:
 
 - The first erasure after a *pause*, a time with sends but no erasures. It has more new data to merge.
-- An erasure that also removes the user's rooms, with their names. The names are removed before the files are rewritten,
-  so the node cannot look up which files have a room's messages. It rewrites the room's whole *slot*, the shard of the
-  store that the room belonged to."""
-ABOUT_ROUTINE = """\
-**A routine purge.** The real chat goes on, without erasures. Deleted bytes must leave the files within the time that
-the option `erasure.deadline` sets. The benchmark shortens that time, so that a routine purge is due at once."""
+- An erasure that also removes the user's rooms, including their names. For each room, it
+  [rewrites a whole shard](reference/sizing.md#what-an-erasure-writes) of the store, instead of a few files."""
+ABOUT_ROUTINE = "**A routine purge.** The realistic chat goes on without erasures, and one routine purge runs."
 ABOUT_ROUTINE_WITH_ERASURES = "**Both at once.** Users are erased while a routine purge runs."
 ABOUT_RATIOS = f"""\
 **Ratios.** These follow from the tables above. By default, a node runs {PURGES_IN_DEADLINE} routine purges a day."""
@@ -200,20 +194,19 @@ def tables(report):
 
 
 # ---- the page --------------------------------------------------------------------------------------
-def origin_text(origin):
-    text = (
-        f"Commit: {origin['commit']}. Machine: {origin['machine']}. Command: `{origin['command']}`."
-        f" Versions: {origin['versions']}."
-    )
-    return text + ("" if origin["is_quiet"] else " Other programs ran on the machine, so times vary more than bytes.")
-
-
-def origin_lines(runs):
-    """Names each origin once, with the columns that come from it."""
+def origin_lines(report):
+    """Names each origin once. If there are several, each lists the results that come from it."""
     titles = {}
-    for run in runs:
-        titles.setdefault(origin_text(run["origin"]), []).append(title_of(run))
-    return [line for text, names in titles.items() for line in (f"Run with {' and '.join(names)}. {text}", "")]
+    for name, result in report.items():
+        origin = tuple(sorted(result["origin"].items()))
+        titles.setdefault(origin, []).append(name if name in COMPARISONS else title_of(result))
+
+    lines = []
+    for items, names in titles.items():
+        origin = dict(items)
+        title = "The erasures" + f" ({', '.join(names)})" * (len(titles) > 1)
+        lines += chat.origin_lines(title, origin, f"Versions: {origin['versions']}", f"Commit: {origin['commit']}")
+    return lines
 
 
 def result_lines(report):
@@ -225,8 +218,8 @@ def result_lines(report):
     run, items = runs[-1], []
     if "chat_user" in run:
         items.append(
-            f"- Erasing all messages of a user, in {ROOMS_OF_USER} rooms, writes"
-            f" {mb_of_erasure(run, 'chat_user'):,.0f} MB if a user is erased every {PERIOD_S} seconds.\n"
+            f"- With frequent erasures (one every {PERIOD_S} seconds), each writes"
+            f" {mb_of_erasure(run, 'chat_user'):,.0f} MB.\n"
             "  The *certificate of erasure*, the signed statement that the bytes are gone, is ready after"
             f" {run['chat_user']['wait_s']:.1f} seconds."
         )
@@ -246,8 +239,8 @@ def result_lines(report):
 
     return [
         "**[Erasures](#erasures-during-sends).** An *erasure* deletes messages, and at once rewrites the files that",
-        f"contain their bytes. These figures are from a node that stores {run['gb']:.1f} GB, and gets {RATE:,} sends",
-        "a second while old messages expire:",
+        f"contain their bytes. In this test, each erasure removes what one user wrote in {ROOMS_OF_USER} rooms.",
+        f"The node stores {run['gb']:.1f} GB, and gets {RATE:,} sends a second while old messages expire.",
         "",
         *items,
         "",
@@ -262,16 +255,16 @@ An erasure first merges all newly written data into the existing files, and then
 messages. So it costs more if much was written since the previous erasure, as just after the store was filled.
 
 The benchmark fills the store of one node with large messages that do not compress. The node then gets {RATE:,} sends a
-second, in {ROOMS:,} rooms. Every {PERIOD_S} seconds, the benchmark starts an erasure, and waits for its certificate.
-It erases either one message, or a user who has old messages in {ROOMS_OF_USER} rooms.
+second, in {ROOMS:,} rooms. Meanwhile, the benchmark erases either single messages, or users who each wrote in
+{ROOMS_OF_USER} rooms. The erasures run one at a time, and start at least {PERIOD_S} seconds apart.
 
 In the tables:
 
-- *MB written* is what the node passes to `write`, minus what it writes for the same workload without erasures and
-  purges. It includes the merging of new data, which the node would otherwise do later.
+- *MB written* counts only the extra writes, compared with the same workload without erasures and purges.
 - *p99 of sends* is the time within which 99 % of the sends get their reply. The factor in parentheses compares it with
   the same workload without erasures and purges.
-- The *load average* shows how busy the machine was. Above the number of cores, times are less reliable.
+- The *load average* shows how busy [the machine](#how-the-benchmarks-ran) was. If it exceeds the number of cores,
+  times are unreliable, and the smaller store can even look slower than the larger one.
 """
 ABOUT_BLOCKED = """\
 An erasure can also *block* its user: Lethe then keeps the name, and refuses new messages from that user. This table
@@ -283,8 +276,6 @@ def blocked_lines(result):
         "### Blocked users",
         "",
         *table(ABOUT_BLOCKED, PLAIN, result["runs"]),
-        origin_text(result["origin"]),
-        "",
     ]
 
 
@@ -293,12 +284,9 @@ def bulk_lines(result):
     return [
         "### A bulk load after erasures",
         "",
-        "While erasures are frequent, a node arranges its files for cheap erasures instead of cheap writes.",
-        "This test checks whether a *bulk load*, which stores many messages at once, costs more afterwards.",
-        f"The benchmark loads {result['gb']:g} GB into a store just after erasures, and into a copy that had none.",
-        f"After erasures, the load wrote {written:.2f} times the bytes, and took {cpu:.2f} times the CPU time.",
-        "",
-        origin_text(result["origin"]),
+        "This test checks whether erasures make later writes more costly. It takes two copies of a store, and erases",
+        f"users in one of them. Then it adds {result['gb']:g} GB of messages to each. Compared with the other copy,",
+        f"the one with erasures needs {written:.2f} times the disk writes for that, and {cpu:.2f} times the CPU time.",
         "",
     ]
 
@@ -321,14 +309,11 @@ def postgresql_lines(result):
         "",
         "`VACUUM FULL` locks the table against reads and writes while it runs.",
         "",
-        origin_text(result["origin"]),
-        "",
     ]
 
 
 def page_lines(report):
-    runs = runs_of(report)
-    lines = ["## Erasures during sends", "", INTRODUCTION, *tables(report), *origin_lines(runs)]
+    lines = ["## Erasures during sends", "", INTRODUCTION, *tables(report)]
     for name, lines_of in (("blocked", blocked_lines), ("bulk", bulk_lines), ("postgresql", postgresql_lines)):
         if name in report:
             lines += lines_of(report[name])

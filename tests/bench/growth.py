@@ -209,8 +209,8 @@ One node with {MEMORY_MIB} MiB for caches (`storage.memory_bytes`) is filled wit
 [a chat](benchmarks.md#a-chat-compared-with-postgresql), 1,000 in each request. At each size, 16 clients then read pages
 of up to 50 messages. All data files fit into the cache of the operating system.
 
-The CPU time, writes and reads per message are averages over the messages that were added since the previous row. They
-include the background work of writing and merging data files.
+A message costs more as the store grows, because the node merges its data files in the background. The CPU time, writes
+and reads per message include that work. Each is an average over the messages added since the previous row.
 [Performance](performance.md#a-chat) shows where the time, memory and bytes go."""
 NOTES = {  # the text before the table of each part
     "messages": ABOUT_MESSAGES,
@@ -220,36 +220,36 @@ NOTES = {  # the text before the table of each part
         "fewer messages. So the pages get shorter, and their rates cannot be compared directly."
     ),
     "clients": "Each client waits for its reply before it sends again. Sends that arrive together share one fsync.",
-    "payload": "The *payload* is the content of a message. Here the last column compares the MiB per second.",
+    "payload": "The *payload* is the content of a message. This test varies its size.",
 }
 NAMES = {
     "per_s": "sends/s",
     "p50_ms": "p50 ms",
     "p99_ms": "p99 ms",
-    "idle_percent": "processor time of an idle node, % of a core",
+    "idle_percent": "CPU time of an idle node, % of a core",
     "page_per_s": "pages/s",
     "page_p50_ms": "p50 of pages, ms",
     "page_p99_ms": "p99 of pages, ms",
-    "memory_mib": "memory of the largest node, MiB",
+    "memory_mib": "highest memory use of a node, MiB",
     "mib_per_s": "MiB/s",
     "cpu_us": "CPU µs per message",
     "written_bytes": "bytes written per message",
     "reads": "file reads per message",
-    "recent_us": "newest page, CPU µs",
-    "old_us": "old page, CPU µs",
+    "recent_us": "CPU µs per page of newest messages",
+    "old_us": "CPU µs per page of old messages",
     "table_bytes": "bytes stored per message",
     "tables": "data files",
     "log_mib": "logs of recent writes, MiB",
     "cache_mib": "cache of data files, MiB",
     "peak_mib": "peak memory, MiB",
-    "send_leader": "sends to the leader",
-    "page_leader": "pages from the leader",
-    "send_any": "sends to any node",
-    "page_any": "pages from any node",
-    "send_leader_us": "send to the leader, µs",
-    "page_leader_us": "page from the leader, µs",
-    "send_any_us": "send to any node, µs",
-    "page_any_us": "page from any node, µs",
+    "send_leader": "sends via the leader",
+    "page_leader": "pages via the leader",
+    "send_any": "sends via any node",
+    "page_any": "pages via any node",
+    "send_leader_us": "CPU µs per send via the leader",
+    "page_leader_us": "CPU µs per page via the leader",
+    "send_any_us": "CPU µs per send via any node",
+    "page_any_us": "CPU µs per page via any node",
 }
 CAPACITIES = ("send_leader", "page_leader", "send_any", "page_any")
 LINE_STYLES = (("#1769aa", "none"), ("#c2571a", "none"), ("#1769aa", "6 4"), ("#c2571a", "6 4"))  # colour, dashes
@@ -304,14 +304,13 @@ SIZING_TEXT = """\
 
 **This table is computed, not measured.** It shows which cluster a number of messages needs, with these assumptions:
 
-- A message takes {bytes_each:.0f} bytes, as in the largest store above. That is on the safe side: it includes a record
-  for recognizing retries, which is removed after a day by default.
+- A message takes {bytes_each:.0f} bytes, as in the largest store above.
 - Three nodes have a copy of each message.
 - A node has 32 GiB of memory, of which 24 GiB serve as a cache for data files.
-- A node has 2 TiB of SSD. Half of it stays free for logs, for merging data files, and for taking over the slots of a
-  lost node.
-- A node that replaces another one receives its data at the [default rate](reference/sizing.md#rates), about 16 MiB of
-  data files a second. If that would take more than 12 hours, Lethe copies fast enough to finish in 12.
+- A node has 2 TiB of SSD, and messages may fill half of it. The rest is for logs, for merging data files, and for
+  taking over the slots of a lost node.
+- A replacement node receives about 16 MiB of data files a second, the [default rate](reference/sizing.md#rates).
+  Lethe raises that rate if necessary to finish in 12 hours.
 
 | messages | one copy of all data, GiB | nodes | data on each node, GiB | hours to replace a node | slots |
 |--:|--:|--:|--:|--:|--:|
@@ -321,23 +320,20 @@ A cluster that stays at three such nodes and 64 slots meets these limits as it g
 
 {limits}
 
-Heavy traffic can set a limit earlier. [The first section](#what-do-more-nodes-give) shows how much CPU time a request
-takes on the busiest node. A send takes more CPU time than shown there if the node's
-[caches](reference/sizing.md#memory) are too small for the active channels, or for the records that recognize retries.
+Heavy traffic can require more nodes than the table shows. See [what more nodes give](#what-do-more-nodes-give), and
+how much [memory](reference/sizing.md#memory) busy channels need.
 
 ### Choosing `cluster.slot_count`
 
 This option sets the number of slots. It cannot change later, so choose it for the largest size that you expect. Take
 the smallest power of two that meets both conditions:
 
-- **A slot has at most 8 GiB of data.** A slot is copied to another node as a whole, and Lethe allows an hour for that.
-  This size leaves a margin: even if two such copies share the default rate, they take {copy_minutes:.0f} minutes.
+- **A slot has at most 8 GiB of data.** A slot is copied to another node as a whole, so it must stay quick to copy.
 - **There are at least 8 slots for each node.** A node leads whole slots, so with fewer the load is uneven.
 
 For example, 1,500 GiB on six nodes need 188 slots by the first condition, and 48 by the second. So choose 256.
 
-Do not take many more. Each slot keeps a log of up to 64 MiB, and the next section shows how slots affect the rate of
-sends.
+Do not take many more. Each slot keeps a log of up to 64 MiB, and more slots make sends slower, as the next test shows.
 """
 
 
@@ -352,7 +348,7 @@ def sizing_lines(bytes_each):
         16 * 2**20,
     )
     limits = [
-        (page_cache, "the data outgrows the memory. Old pages, and the first send to a quiet room, wait for the disk"),
+        (page_cache, "the data outgrows the memory. Some pages and sends then wait for the disk"),
         (3600 * copy_rate, "replacing a node takes more than an hour"),
         (64 * slot, "a slot has more than the 8 GiB that are [recommended](#choosing-clusterslot_count)"),
         (disk, "the disks of three nodes are half full"),
@@ -373,7 +369,6 @@ def sizing_lines(bytes_each):
         bytes_each=bytes_each,
         rows="\n".join(rows),
         limits="\n".join(f"- Above {size / bytes_each / 1e6:,.0f} million messages, {what}." for size, what in limits),
-        copy_minutes=2 * slot / copy_rate / 60,
     )
     return text.split("\n")
 
@@ -401,32 +396,31 @@ channels are divided among *slots* (shards), 64 by default. Three nodes have a c
 ## What do more nodes give?
 
 **Nine nodes can serve {send_any:.1f} times as many sends as three nodes, and {page_any:.1f} times as many pages.**
-That is for clients that ask any node, as with curl or behind a proxy. The node forwards the request if necessary.
-
-The client libraries for Python and TypeScript [ask the leader directly](reference/api.md#choose-a-node), if you give
-them the addresses of all nodes. The factors are then {send_leader:.1f} for sends and {page_leader:.1f} for pages.
-
 More nodes do not speed up a single channel, because all its writes go through one leader.
 
-![Capacity of three, five and nine nodes](images/growth-nodes.svg)
+The test is a chat in 1,024 equally busy rooms, with {clients} clients for each node. A page has the newest 50 messages.
+Clients reach the cluster in one of two ways:
 
-**These capacities are computed from CPU time on one machine.** A cluster is at its limit when its busiest node is. So
-the benchmark counts how many requests the cluster serves for each CPU second of that node. Separate machines will
-differ in two ways: their nodes do not compete for processor caches, and their disks or network may set a lower limit.
+- **Via any node,** as with curl or behind a proxy. The node forwards the request if necessary. The result above is for
+  this way.
+- **Via the leader,** which [saves the forwarding](reference/api.md#choose-a-node). The client libraries for Python and
+  TypeScript do this if you give them the addresses of all nodes.
 
-The load is a chat in 1,024 equally busy rooms, with {clients} clients for each node. A page has the newest 50 messages.
-Each test on this page runs several times, in *rounds*. A cell shows their median, and in parentheses the lowest and the
-highest value.
+All nodes ran on [one machine](#how-the-tests-ran), so **capacity is computed from CPU time**. On separate machines,
+disks or the network may set a lower limit.
 
-{setting}
+A cluster is at its limit when its busiest node is. The first table shows the CPU time of that node, divided by the
+number of requests that the whole cluster served. Each cell has the median of several rounds, and in parentheses the
+lowest and the highest value.
 
-Capacity, relative to three nodes whose clients ask any node:
+{costs}
+
+Half the CPU time means twice the capacity. The second table shows the capacity, where 1.00 is what three nodes serve
+via any node. It is computed round by round, so it differs a little from dividing the medians above.
 
 {capacities}
 
-CPU time of the busiest node, divided by the requests of the whole cluster:
-
-{costs}
+![Capacity of three, five and nine nodes](images/growth-nodes.svg)
 
 Do not expect three times the capacity from three times the nodes, for two reasons:
 
@@ -434,11 +428,8 @@ Do not expect three times the capacity from three times the nodes, for two reaso
   the work falls only by a factor of 2.75.
 - A node that talks to eight others sends more packets, and smaller ones, than a node that talks to two.
 
-**Beyond nine nodes, the first limit is the number of slots.** No larger cluster was measured, but with
-64 slots, 21 nodes are no better than 16, because in both cases the busiest node leads 4 slots. The number of slots
-cannot change later, so [choose more](#choosing-clusterslot_count) for a cluster that may outgrow nine nodes.
-
-A cluster has at most 64 nodes. If you need more, divide the channels between several clusters.
+**For more than eight nodes, [choose more than 64 slots](#choosing-clusterslot_count)** when you create the cluster.
+That spreads the work more evenly. A cluster can have up to 64 nodes, but no more than nine were measured.
 
 ## The other measurements
 
@@ -446,19 +437,30 @@ Each of the following tests varies one thing: the number of messages, slots, cha
 message. The first test uses one node, and the others three. The nodes and the load generator share one machine, so
 compare the rows with each other, and expect other rates on your machines.
 
-*p50* is the median latency, and *p99* its 99th percentile. The column *relative to the best* divides a row's rate of
-sends by the highest in its table. `make bench-growth` repeats all tests, and writes this page.
+*p50* is the median latency, and *p99* its 99th percentile.
+"""
+SETTINGS_TEXT = """\
+The option [`storage.disk_jobs`](reference/options.md) chooses which thread does small disk writes. By default, Lethe
+uses `loop` on machines with up to four cores.
+
+`make bench-growth` repeats all tests, and writes this page.
 """
 
 
-def setting_text(part, is_timed):
-    """Says where and for how long a part was measured."""
-    rounds = "One round" if part["rounds"] == 1 else f"{part['rounds']} rounds"
-    if is_timed:
-        rounds += f" of {part['seconds']} seconds"
-    if part["quick"]:
-        rounds += ", with `--quick`"
-    return f"Machine: {part['machine']}. {rounds}."
+def settings_lines(report):
+    """The end of the page: where and for how long each part was measured."""
+    tests = {}
+    for name in filter(report.get, PARTS):
+        part = report[name]
+        rounds = "one round" if part["rounds"] == 1 else f"{part['rounds']} rounds"
+        if name != "messages":
+            rounds += f" of {part['seconds']} seconds"
+        if part["quick"]:
+            rounds += ", with `--quick`"
+        tests.setdefault((rounds, part["machine"]), []).append(name)
+
+    rows = [f"| {', '.join(names)} | {rounds} | {where} |" for (rounds, where), names in tests.items()]
+    return ["## How the tests ran", "", "| test | length | machine |", "|---|---|---|", *rows, "", SETTINGS_TEXT]
 
 
 def nodes_lines(part, images):
@@ -476,7 +478,6 @@ def nodes_lines(part, images):
     text = NODES_TEXT.format(
         **part["rows"][-1][1],
         clients=CLIENTS_FOR_EACH_NODE,
-        setting=setting_text(part, is_timed=True),
         capacities=table(CAPACITIES),
         costs=table([f"{key}_us" for key in CAPACITIES]),
     )
@@ -488,21 +489,20 @@ def part_lines(name, part, images):
     rows, is_rate = part["rows"], name != "messages"
     plot(os.path.join(images, f"growth-{name}.svg"), rows, title, x_name, [y_key], y_name)
     keys, best = list(rows[0][1]), max(row[y_key] for _, row in rows)
+    headings = [x_name, *(NAMES[key] for key in keys)] + [f"{NAMES[y_key]}, relative to the best row"] * is_rate
     lines = [
         f"## {title}",
         "",
         NOTES[name],
         "",
-        setting_text(part, is_timed=is_rate),
-        "",
         f"![{title}](images/growth-{name}.svg)",
         "",
-        f"| {x_name} | " + " | ".join(NAMES[key] for key in keys) + " |" + " relative to the best |" * is_rate,
-        "|---" * (len(keys) + 1 + is_rate) + "|",
+        f"| {' | '.join(headings)} |",
+        "|---" * len(headings) + "|",
     ]
     for x, row in rows:
         cells = [with_spread(row, part.get("spread", {}).get(str(x), {}), key) for key in keys]
-        lines.append(f"| {human(x)} | {' | '.join(cells)} |" + f" {row[y_key] / best:.2f} |" * is_rate)
+        lines.append(f"| {x:,} | {' | '.join(cells)} |" + f" {row[y_key] / best:.2f} |" * is_rate)
     return lines + [""]
 
 
@@ -515,6 +515,7 @@ def write_page(path, report):
             lines += sizing_lines(report["messages"]["rows"][-1][1]["table_bytes"])
         if name in report:
             lines += part_lines(name, report[name], images)
+    lines += settings_lines(report)
     with open(path, "w", encoding="utf8") as file:
         file.write("\n".join(lines))
 
