@@ -16,7 +16,7 @@ const struct ctl_exit_row ctl_exit_rows[] = {
      "a server refused the request, the cluster is not healthy, or a certificate of erasure is invalid"},
     {CTL_USAGE, "usage", "the command line is wrong; nothing was sent"},
     {CTL_UNREACHABLE, "unreachable",
-     "no server could be reached, or a list lacks the reply of a node; nothing was changed"},
+     "no server could be reached, or the output lacks the reply of a node; nothing was changed"},
     {CTL_UNKNOWN, "unknown", "it is unknown whether a write was applied; check before you repeat it"},
     {CTL_LOCAL_ERROR, "local", "a local file could not be read or written"},
     {CTL_NOT_CONFIRMED, "not confirmed",

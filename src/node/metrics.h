@@ -16,16 +16,16 @@
     X(deleted_messages_total, "messages_deleted_total", "Messages deleted on this node.") \
     X(appended_messages_total, "messages_appended_total", "New messages stored by this node as leader.") \
     X(duplicates_total, "duplicates_total", \
-      "Messages not stored again, because the sender's id for them (client_msg_no) showed a retry.") \
+      "Retried messages that were recognized, and not stored twice.") \
     X(proposals_refused_total, "proposals_refused_total", "Writes refused before they reached the Raft log.") \
     X(outcome_unknown_total, "outcome_unknown_total", "Writes that timed out before their outcome was known.") \
     X(reads_total, "reads_total", "Reads started on this node.") \
     X(reads_forwarded_total, "reads_forwarded_total", "Reads that another node carried out for this one.") \
     X(reads_for_others_total, "reads_for_others_total", "Reads that this node carried out for other nodes.") \
     X(apply_pauses_total, "apply_pauses_total", \
-      "Times a write made its slot wait for a disk read. The other slots continued.") \
+      "Writes that made their slot wait for a disk read. The other slots continued.") \
     X(apply_stalls_total, "apply_stalls_total", \
-      "Times a write made all slots of this node wait for a disk read.") \
+      "Writes that made all slots of this node wait for a disk read.") \
     X(packets_dropped_total, "packets_dropped_total", \
       "Raft packets not sent to other nodes: a connection was down, a queue was full, or entries could not be read.") \
     X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
@@ -59,8 +59,8 @@
       "Blocks that lookups found in the block cache, estimated from a sample.") \
     X(block_misses_total, "rocksdb_block_cache_misses_total", \
       "Blocks that lookups read from files, estimated from a sample.") \
-    X(channel_hits_total, "channel_cache_hits_total", "Times a write found its channel in the cache.") \
-    X(channel_misses_total, "channel_cache_misses_total", "Times a write had to read its channel from RocksDB.")
+    X(channel_hits_total, "channel_cache_hits_total", "Writes that found their channel in the cache.") \
+    X(channel_misses_total, "channel_cache_misses_total", "Writes that had to read their channel from RocksDB.")
 
 /* Current values, which stats.c collects. /metrics leaves out those that are NODE_UNKNOWN. */
 #define NODE_GAUGES(X) \
@@ -77,7 +77,7 @@
     X(slots_full, "slots_full", \
       "Slots led by this node that refuse new messages, because this node or too many replicas lack disk space.") \
     X(unpurged_since_s, "erasure_oldest_pending_timestamp_seconds", \
-      "Time since which deleted data has waited for a purge on this node, in seconds since 1970; 0 if none waits.") \
+      "When the oldest data that awaits a purge on this node was deleted, in seconds since 1970; 0 if there is none.") \
     X(unpurged_deletes, "erasure_pending_deletes", "Deletes whose messages may still be in files of this node.") \
     X(unpurged_messages, "erasure_pending_messages", "Deleted messages that may still be in files of this node.") \
     X(unpurged_bytes, "erasure_pending_bytes", \

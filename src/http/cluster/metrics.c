@@ -144,7 +144,8 @@ static void write_certificates(struct request *req, const char *prefix, uint64_t
     if (http_expiry_s == 0 && peers_expiry_s == 0)
         return;
 
-    metrics_head(&req->out, prefix, name, "gauge", "When the TLS certificate expires, in seconds since 1970.");
+    metrics_head(&req->out, prefix, name, "gauge",
+                 "When the TLS certificate for clients (http) or nodes (peers) expires, in seconds since 1970.");
     if (http_expiry_s != 0)
         buf_printf(&req->out, "%s%s{use=\"http\"} %" PRIu64 "\n", prefix, name, http_expiry_s);
     if (peers_expiry_s != 0)

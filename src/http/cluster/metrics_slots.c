@@ -33,8 +33,9 @@ static const struct slot_gauge slot_gauges[] = {
      FIELD(first_index)},
     {"raft_log_last_index", "Index of the last entry that was added to the Raft log of the slot.", FIELD(last_index)},
     {"raft_log_applied_index", "Index of the last entry of the slot that this node has applied.", FIELD(applied_index)},
-    {"message_delete_records_count", "Records in the delete log of the slot, including those of expiries and edits.",
-     FIELD(delete_log_count), .needs_counts = true},
+    {"message_delete_records_count",
+     "Records in the delete log of the slot, including those of expired and edited messages.", FIELD(delete_log_count),
+     .needs_counts = true},
 };
 
 /* The deletes that one node has not applied yet, summed over the slots that this node leads. */
@@ -176,7 +177,7 @@ static void write_replica_totals(struct buf *out, const char *prefix, const stru
 {
     metrics_head(out, prefix, "replicas", "gauge",
                  "Follower replicas of slots led by this node, by state: replicate (the normal state), probe (the "
-                 "leader looks for its last entry), delta or full (in a catch-up), or down.");
+                 "leader finds out what the follower lacks), delta or full (in a catch-up), or down.");
     for (size_t i = 0; i < ARRAY_LEN(state_names); i++)
         buf_printf(out, "%sreplicas{state=\"%s\"} %" PRIu64 "\n", prefix, state_names[i], sums->states[i]);
 
@@ -187,7 +188,7 @@ static void write_replica_totals(struct buf *out, const char *prefix, const stru
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %" PRIu64 "\n", prefix, checked_names[i], sums->checked[i]);
 
     write_gauge(out, prefix, "replica_lag_count",
-                "Replicas of slots led by this node that lag by more than cluster.replica_lag_threshold, "
+                "In slots led by this node, the replicas that lag by more than cluster.replica_lag_threshold, "
                 "or are down with an unknown lag. Replicas that are still being added do not count.",
                 sums->lagging);
 }
@@ -211,7 +212,7 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
                    cluster->peers[i].up || cluster->peers[i].self);
 
     metrics_head(out, prefix, "deletes_pending", "gauge",
-                 "Deletes in slots led by this node that a replica has not reported as applied. Counts up to 1000.");
+                 "Deletes that a replica has not reported as applied, in slots led by this node. At most 1000.");
     for (uint32_t i = 0; i < sums->backlogs_count; i++)
         if (!sums->backlogs[i].is_unknown)
             buf_printf(out, "%sdeletes_pending{replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, sums->backlogs[i].node,

@@ -23,7 +23,7 @@ struct raw_flags {
 
 /* clang-format off */
 #define ROWS(options, raw) {                                                                       \
-    FLAG("target", 't', LIST, &(raw)->targets, "HOST:PORT,...", "servers to load; clients are spread over them (default: $LETHE_SERVER, 127.0.0.1:5001)"), \
+    FLAG("target", 't', LIST, &(raw)->targets, "HOST:PORT,...", "servers to load; clients are spread over them (default: $LETHE_SERVER, or else 127.0.0.1:5001)"), \
     FLAG("clients", 'c', NUMBER, &(options)->clients, "N", "clients, each with one request at a time (default: 64)", .min = 1, .max = 10000), \
     FLAG("threads", 0, NUMBER, &(options)->threads, "N", "event loops (default: 1)", .min = 1, .max = 64), \
     FLAG("duration", 'd', TIME, &(options)->duration_ms, "TIME", "length of the measurement (default: 10s)"), \
@@ -52,7 +52,7 @@ struct raw_flags {
     FLAG("numbers", 0, SWITCH, &(options)->has_numbers, NULL, "send a client_msg_no, and repeat requests of unknown outcome"), \
     FLAG("timeout", 0, TIME, &(options)->timeout_ms, "TIME", "time limit of each request (default: 15s)"), \
     FLAG("token", 0, TEXT, &(options)->token, "TOKEN", "access token (default: $LETHE_TOKEN)"), \
-    FLAG("cacert", 0, TEXT, &(options)->ca_file, "FILE", "CA certificates for HTTPS targets, in PEM format (default: $LETHE_CACERT, the system's)"), \
+    FLAG("cacert", 0, TEXT, &(options)->ca_file, "FILE", "CA certificates for HTTPS targets, in PEM format (default: $LETHE_CACERT, or else the system's)"), \
     FLAG("insecure", 0, SWITCH, &(options)->is_insecure, NULL, "do not verify the certificates of HTTPS targets"), \
     FLAG("journal", 'j', TEXT, &(options)->journal, "FILE", "record the outcome of all writes, for the verify command"), \
     FLAG("verify", 0, SWITCH, &(options)->is_verify, NULL, "read all messages back after the run and check them"), \
