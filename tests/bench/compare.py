@@ -357,14 +357,14 @@ ROWS = (
     ("put-1k-256", "one message of 1 KiB per request, 256 clients"),
     (
         "bulk",
-        ("bulk writes, 16 clients (the rate counts messages)"),
+        "bulk writes, 16 clients",
     ),
     ("bulk-ndjson", "bulk writes as NDJSON"),
     ("point", "read of one message, linearizable, 64 clients"),
     ("point-local", "read of one message from the local replica"),
     ("page", "read of 100 messages, linearizable, 64 clients"),
     ("page-local", "read of 100 messages from the local replica"),
-    ("delete-10k", "delete of 10,000 messages, 1 client (the rate counts requests)"),
+    ("delete-10k", "delete of 10,000 messages, 1 client"),
 )
 
 
@@ -481,9 +481,9 @@ ABOUT_WORKLOADS = """\
 The systems do not all do the same work:
 
 - NATS and Redis promise less with a reply, as the last column shows.
-- Lethe gets HTTP and JSON. The others get their own protocols.
+- Lethe and etcd get HTTP and JSON. The others get their own protocols.
 - In *bulk writes*, Lethe gets batches of 100 messages, as one JSON document or as one line for each message (NDJSON).
-  The other systems get single messages, 100 at a time on each connection.
+  The other systems get single messages, 100 at a time on each connection. The rates count messages.
 - A *linearizable* read sees every write that was acknowledged before it. A read from the *local replica* returns what
   one node has, which may be older.
 
@@ -570,7 +570,7 @@ ABOUT_ORIGINS = """\
 ## How the benchmarks ran
 
 Each machine is listed with Lethe's option [`storage.disk_jobs`](reference/options.md), which chooses the thread for
-small disk writes. By default, Lethe uses `loop` on machines with up to four cores.
+small disk writes. With `loop`, the default for up to four cores, that is the thread of the node's event loop.
 """
 HOW_TO_REPEAT = """\
 ## Measure it yourself

@@ -90,13 +90,12 @@ def load_row(*names):
 
 
 RATIOS = {
-    "bytes written to erase a user in the realistic chat, relative to sends alone": lambda run: (
+    "bytes written to erase a user in the realistic chat, relative to the simple chat": lambda run: (
         f"{mb_of_erasure(run, 'chat_user') / mb_of_erasure(run, 'user'):.1f} x"
     ),
     "wait for a certificate during a routine purge, relative to other times": lambda run: (
         f"{run['routine_user']['wait_s'] / run['chat_user']['wait_s']:.1f} x"
     ),
-    "p99 of sends in the realistic chat, relative to no erasures": lambda run: f"{p99_ratio(run, 'chat_user'):.1f} x",
     "bytes written by a day's routine purges, relative to the store's size": lambda run: f"{routine_ratio(run):.1f} x",
 }
 PLAIN = {
@@ -137,12 +136,12 @@ ROUTINE_WITH_ERASURES = {
     **file_rows("routine_user"),
 }
 
-ABOUT_PLAIN = "**Sends alone.** In this workload, the node gets only the sends and the erasures."
+ABOUT_PLAIN = "**A simple chat.** In this workload, the node gets only the sends and the erasures."
 ABOUT_REAL_CHAT = """\
 **A realistic chat.** This workload adds ordinary deletes and edits. Old messages of all rooms expire as fast as new
 ones arrive. For each 100 sends, one message is deleted and one is edited.
 
-The table also shows two cases that cost more:
+The table also shows two special cases:
 
 - The first erasure after a *pause*, a time with sends but no erasures. It has more new data to merge.
 - An erasure that also removes the user's rooms, including their names. For each room, it
@@ -231,7 +230,7 @@ def result_lines(report):
         )
     if "routine" in run:
         items.append(
-            "- The bytes of other deleted or expired messages are removed later, by *routine purges*. By default,\n"
+            "- After ordinary deletes and expiry, *routine purges* remove the bytes later. By default,\n"
             f"  these write {routine_ratio(run):.1f} times the size of the store each day."
         )
     if not items:
@@ -268,7 +267,7 @@ In the tables:
 """
 ABOUT_BLOCKED = """\
 An erasure can also *block* its user: Lethe then keeps the name, and refuses new messages from that user. This table
-shows whether many such names make later erasures more costly. The workload is sends alone."""
+compares erasures with and without many such names. It comes from a separate run of the simple chat."""
 
 
 def blocked_lines(result):

@@ -205,7 +205,7 @@ PARTS = {  # function, title, name of x, key and name of y
     "payload": (payload, "Payload: sends of 16 clients", "bytes", "mib_per_s", "MiB of payload per second"),
 }
 ABOUT_MESSAGES = f"""\
-One node with {MEMORY_MIB} MiB for caches (`storage.memory_bytes`) is filled with the messages of
+One node with {MEMORY_MIB} MiB for caches and buffers (`storage.memory_bytes`) is filled with the messages of
 [a chat](benchmarks.md#a-chat-compared-with-postgresql), 1,000 in each request. At each size, 16 clients then read pages
 of up to 50 messages. All data files fit into the cache of the operating system.
 
@@ -239,7 +239,7 @@ NAMES = {
     "old_us": "CPU µs per page of old messages",
     "table_bytes": "bytes stored per message",
     "tables": "data files",
-    "log_mib": "logs of recent writes, MiB",
+    "log_mib": "log files, MiB",
     "cache_mib": "cache of data files, MiB",
     "peak_mib": "peak memory, MiB",
     "send_leader": "sends via the leader",
@@ -309,7 +309,7 @@ SIZING_TEXT = """\
 - A node has 32 GiB of memory, of which 24 GiB serve as a cache for data files.
 - A node has 2 TiB of SSD, and messages may fill half of it. The rest is for logs, for merging data files, and for
   taking over the slots of a lost node.
-- A replacement node receives about 16 MiB of data files a second, the [default rate](reference/sizing.md#rates).
+- A replacement node receives its data files at about 16 MiB/s, the [default rate](reference/sizing.md#rates).
   Lethe raises that rate if necessary to finish in 12 hours.
 
 | messages | one copy of all data, GiB | nodes | data on each node, GiB | hours to replace a node | slots |
@@ -333,7 +333,7 @@ the smallest power of two that meets both conditions:
 
 For example, 1,500 GiB on six nodes need 188 slots by the first condition, and 48 by the second. So choose 256.
 
-Do not take many more. Each slot keeps a log of up to 64 MiB, and more slots make sends slower, as the next test shows.
+Do not take many more. Each slot keeps a log of about 64 MiB, and more slots make sends slower, as the next test shows.
 """
 
 
@@ -422,6 +422,8 @@ via any node. It is computed round by round, so it differs a little from dividin
 
 ![Capacity of three, five and nine nodes](images/growth-nodes.svg)
 
+Going via the leader gains little here, so choose the way that is simpler for you.
+
 Do not expect three times the capacity from three times the nodes, for two reasons:
 
 - 64 slots do not divide evenly. The busiest of three nodes leads 22, and the busiest of nine leads 8. So its share of
@@ -440,8 +442,8 @@ compare the rows with each other, and expect other rates on your machines.
 *p50* is the median latency, and *p99* its 99th percentile.
 """
 SETTINGS_TEXT = """\
-The option [`storage.disk_jobs`](reference/options.md) chooses which thread does small disk writes. By default, Lethe
-uses `loop` on machines with up to four cores.
+The option [`storage.disk_jobs`](reference/options.md) chooses which thread does small disk writes. With `loop`, the
+default for up to four cores, that is the thread of the node's event loop.
 
 `make bench-growth` repeats all tests, and writes this page.
 """
