@@ -38,13 +38,13 @@ http:
   # Host and port at which clients reach this node. Tools that connect to each node use it, such as 'lethectl backup'. If empty, it is http.listen, with 0.0.0.0 or [::] replaced by the host of this node in cluster.members.
   # Must be a string. Applied by a restart.
   #advertise: ""
-  # Number of threads that serve client connections. On a larger machine, the default rises to half the number of processors, but to at most 32, and at most one for each 256 MiB of memory.
+  # Number of threads that serve client connections. The default is half the number of processors, from 2 to 32. It rises above 2 only with 256 MiB of memory for each thread.
   # Must be a whole number, from 1 to 128 threads. Applied by a restart.
   #threads: 2
   # Maximum number of client connections. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. On a small machine or container, the default is lowered to 4 for each MiB of memory.
   # Must be a whole number, from 1 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections: 16000
-  # Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. An address never gets more than three quarters of http.max_connections; 0 means just that limit.
+  # Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. 0 means three quarters of http.max_connections, which is also the most that an address can get.
   # Must be a whole number, from 0 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections_per_address: 0
   # Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. On a small machine or container, the default is lowered to an eighth of the memory.
@@ -59,7 +59,7 @@ http:
   # Time limit for processing a request.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 10ms to 1h. Applied by a reload (SIGHUP).
   #request_timeout: 10s
-  # Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens refuses unknown Host headers, to prevent DNS rebinding. If clients reach such a node by a domain name, list its own URL too.
+  # Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens also checks the Host header against this list, to prevent DNS rebinding. So if clients reach it by a domain name, add the node's URL.
   # Must be a list. Applied by a restart.
   #cors_origins: []
 
@@ -134,10 +134,10 @@ cluster:
     # Minimum time to keep entries.
     # Must be a whole number, from 0 to 87600 hours. Applied by a reload (SIGHUP).
     #keep_hours: 48
-    # Like keep_applied_logs, but also counts the entries that are not applied yet.
+    # Minimum number of entries to keep, applied or not.
     # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #min_keep_logs: 10000
-    # Maximum size of the log of a slot. It takes precedence over the minimums.
+    # Size above which the log of a slot drops its oldest entries, in spite of the minimums.
     # Must be a size like 8MiB or a number of bytes, from 1MiB to 1TiB. Applied by a reload (SIGHUP).
     #max_bytes: 64MiB
 

@@ -63,11 +63,11 @@ struct config_list {
     MAIN(http_advertise, "http.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which clients reach this node. Tools that connect to each node use it, such as 'lethectl backup'. If empty, it is http.listen, with 0.0.0.0 or [::] replaced by the host of this node in cluster.members.") \
     HTTP(threads, "http.threads", NUMBER, 2, 1, 128, "threads", RESTART, \
-      "Number of threads that serve client connections. On a larger machine, the default rises to half the number of processors, but to at most 32, and at most one for each 256 MiB of memory.") \
+      "Number of threads that serve client connections. The default is half the number of processors, from 2 to 32. It rises above 2 only with 256 MiB of memory for each thread.") \
     HTTP(max_connections, "http.max_connections", NUMBER, 16000, 1, 64000, "connections", RELOAD, \
       "Maximum number of client connections. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. On a small machine or container, the default is lowered to 4 for each MiB of memory.") \
     HTTP(max_connections_per_address, "http.max_connections_per_address", NUMBER, 0, 0, 64000, "connections", RELOAD, \
-      "Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. An address never gets more than three quarters of http.max_connections; 0 means just that limit.") \
+      "Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. 0 means three quarters of http.max_connections, which is also the most that an address can get.") \
     HTTP(max_inflight_bytes, "http.max_inflight_bytes", SIZE, 512 * CONFIG_MIB, 8 * CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. On a small machine or container, the default is lowered to an eighth of the memory.") \
     HTTP(max_body_bytes, "http.max_body_bytes", SIZE, 8 * CONFIG_MIB, CONFIG_KIB, 8 * CONFIG_MIB, "", RELOAD, \
@@ -77,7 +77,7 @@ struct config_list {
     HTTP(request_timeout_ms, "http.request_timeout", TIME, 10000, 10, CONFIG_HOUR_MS, "", RELOAD, \
       "Time limit for processing a request.") \
     HTTP(cors_origins, "http.cors_origins", LIST, {0}, 0, 16, "", RESTART, \
-      "Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens refuses unknown Host headers, to prevent DNS rebinding. If clients reach such a node by a domain name, list its own URL too.") \
+      "Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens also checks the Host header against this list, to prevent DNS rebinding. So if clients reach it by a domain name, add the node's URL.") \
     HTTP(tls_certificate, "http.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the certificate of this node and its chain. It is read again when it changes. Empty: HTTP without TLS.") \
     HTTP(tls_key, "http.tls.key", TEXT, "", 0, 4096, "", RESTART, \
@@ -120,9 +120,9 @@ struct config_list {
     NODE(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, 48, 0, 87600, "hours", RELOAD, \
       "Minimum time to keep entries.") \
     NODE(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, 10000, 0, 1000000000, "entries", RELOAD, \
-      "Like keep_applied_logs, but also counts the entries that are not applied yet.") \
+      "Minimum number of entries to keep, applied or not.") \
     NODE(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, 64 * CONFIG_MIB, CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
-      "Maximum size of the log of a slot. It takes precedence over the minimums.") \
+      "Size above which the log of a slot drops its oldest entries, in spite of the minimums.") \
     NODE(delete_log_retention_ms, "delete_log.retention_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
       "How long a record is kept. It stays longer while a replica has not carried out its delete.") \
     NODE(delete_log_max_records, "delete_log.max_records", NUMBER, 1000000, 1, 1000000000, "records", RELOAD, \

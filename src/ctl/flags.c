@@ -115,7 +115,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("clamp", 0, SWITCH, &flags->is_clamped, NULL, "allow a range to end after the last message"),
         FLAG("erase", 0, SWITCH, &flags->is_erasing, NULL, "start to purge the messages from the data files now, not within erasure.deadline; backups keep them"),
         FLAG("reason", 0, TEXT, &flags->reason, "TEXT", "reason to record in the delete log"),
-        FLAG("operator", 0, TEXT, &flags->operator_name, "NAME", "operator to record in the delete log; with a token, the token's name is recorded"),
+        FLAG("operator", 0, TEXT, &flags->operator_name, "NAME", "operator to record in the delete log; with a token, the token's name is recorded instead"),
         FLAG("dry-run", 0, SWITCH, &flags->is_dry_run, NULL, "show what would be done, without doing it"),
         FLAG("yes", 'y', SWITCH, &flags->is_yes, NULL, "do not ask for confirmation"),
         FLAG("channel", 0, TEXT, &flags->channel, "TYPE/ID", "store all messages in this channel"),
@@ -124,7 +124,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("to", 0, TEXT, &flags->to_node, "NODE", "id or name of the new leader (default: the most up-to-date node)"),
         FLAG("lagging", 0, SWITCH, &flags->is_lagging, NULL, "only replicas that are down, receive a copy, or lag by --min-lag"),
         FLAG("min-lag", 0, NUMBER, &flags->min_lag, "N", "with --lagging: log entries that count as lag (default: 1)", .min = 1),
-        FLAG("wait", 0, OPTIONAL_TIME, &flags->wait_ms, "TIME", "wait only for TIME (5m if omitted), not until the job ends; the job continues", .min = 1, .max = DAY_MS, .is_given = &flags->has_wait),
+        FLAG("wait", 0, OPTIONAL_TIME, &flags->wait_ms, "TIME", "stop waiting after TIME (--wait alone: 5m); the job continues. Default: wait until the job ends", .min = 1, .max = DAY_MS, .is_given = &flags->has_wait),
         FLAG("purged", 0, SWITCH, &flags->is_purged, NULL, "show whether the messages are removed from the files of all replicas; with --wait, wait for that"),
         FLAG("confirmed", 0, SWITCH, &flags->is_confirmed, NULL, "show whether all consumers have confirmed the delete; with --wait, wait for that; not with --purged"),
         FLAG("cursor", 0, TEXT, &flags->cursor, "CURSOR", "start at this cursor, from 'changes' or 'consumer show'"),
@@ -141,7 +141,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("data-dir", 0, LIST, &flags->data_dirs, "DIR,...", "directories to search: the data directories of the nodes"),
         FLAG("no-wait", 0, SWITCH, &flags->is_no_wait, NULL, "start the job, and do not wait for its end"),
         FLAG("through-index", 0, NUMBER, &flags->through_index, "INDEX", "remove only entries up to this log index; needs --slot", .min = 1, .is_given = &flags->has_through_index),
-        FLAG("force-floor", 0, SWITCH, &flags->forces_floor, NULL, "also remove recent records, and those of finished jobs; their certificates can no longer be issued, and a replica that has missed these deletes must copy its whole slot"),
+        FLAG("force-floor", 0, SWITCH, &flags->forces_floor, NULL, "also remove recent records and finished jobs. You then get no certificates for these deletes, and a replica that has missed them must copy its whole slot"),
     };
     /* clang-format on */
     static_assert(sizeof(rows) <= sizeof(table->rows), "struct ctl_flag_table is too small");
