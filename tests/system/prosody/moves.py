@@ -61,10 +61,12 @@ def test_an_import_goes_on_after_what_it_cannot_copy(site):
     (folder / "archive/bob.list").write_text("item({ damaged")
     write_archive(prosody, HOST, "archive/cy", ANN, ages=[1])
 
-    for copied in (5, 0):
+    # The second import finds the two bad messages behind the import position, and reports them together.
+    subject = r'"(.*?)"|/(bob)/|import or remove|^2 messages'
+    for copied, bad_messages in ((5, ["huge", "latin-1"]), (0, ["2 messages"])):
         code, output = copy(prosody, "import", "internal")
-        names = [re.search(r'"(.*?)"|/(bob)/|import or remove', line)[0].strip('"/') for line in left_out(output)]
-        equal((code, sorted(names)), (1, ["bob", "huge", "import or remove", "latin-1"]), output[-2000:])
+        names = [re.search(subject, line)[0].strip('"/') for line in left_out(output)]
+        equal((code, sorted(names)), (1, sorted(["bob", "import or remove", *bad_messages])), output[-2000:])
         check(f"archive: {copied} messages copied" in output and "SECRET" not in output, output[-2000:])
     with prosody, Client(prosody, "ann") as ann:
         equal(ann.query().ids, ["1970", "escaped", "future", "last"], "Ann's archive")
@@ -87,7 +89,29 @@ def test_an_import_goes_on_after_a_damaged_row(site):
     # The repair moves the import position of the last item.
     with contextlib.closing(sqlite3.connect(prosody.data / "db")) as database, database:
         database.execute("UPDATE prosodyarchive SET value = '<message/>'")
-    check("0 messages copied" in copy(prosody, "import", "sql")[1], "a message was copied again")
+    code, output = copy(prosody, "import", "sql")
+    check("0 messages copied" in output, "a message was copied again")
+    check(code == 1 and "LEFT OUT: 1 messages of" in output, f"the repaired message is lost in silence: {output}")
+
+
+def test_an_import_reports_what_is_older_than_an_earlier_import(site):
+    """The server once changed from internal to sql, so each has a part of Ann's archive."""
+    prosody, now = site.prosody(SQL_FILE), int(time.time())
+    copy(prosody, "import", "sql")  # creates the tables
+    with contextlib.closing(sqlite3.connect(prosody.data / "db")) as database, database:
+        database.execute(
+            'INSERT INTO prosodyarchive (host, user, store, key, "when", "with", type, value) '
+            "VALUES ('localhost', 'ann', 'archive', 'newer', ?, '', 'xml', '<message/>')",
+            [now - 60],
+        )
+    write_archive(prosody, HOST, "archive/ann", BOB, ages=[7200, 3600])
+    check("1 messages copied" in copy(prosody, "import", "sql")[1], "the newer message was not copied")
+
+    for _ in range(2):
+        code, output = copy(prosody, "import", "internal")
+        equal((code, len(left_out(output))), (1, 1), output)
+        check(re.match(r"2 messages of \S*/ann/archive", left_out(output)[0]), output)
+    check("The import is complete" in copy(prosody, "import", "sql")[1], "a message that Lethe has is reported")
 
 
 def test_an_import_says_what_it_has_put_late(site):
@@ -125,9 +149,11 @@ def test_no_certificate_is_saved_while_a_store_is_elsewhere(site):
         wait_until(lambda: prosody.log().count("import or remove") == 2, PATIENCE, "both jobs miss the import")
     equal(erasure_files(prosody, "*.json"), [], "the certificates")
 
-    # The second import comes when no pending file names Ann any more.
-    for _ in range(2):
-        prosody.ctl("mod_storage_lethe", "import", "internal")
+    # The second import comes when no pending file names Ann any more. It cannot tell that the missing message in the
+    # room was hers, so it reports that message.
+    for omissions in (0, 1):
+        code, output = copy(prosody, "import", "internal")
+        equal((code != 0, len(left_out(output))), (omissions > 0, omissions), output)
         with prosody, contextlib.closing(Client(prosody, "bob")) as bob:
             wait_for_certificates(prosody, 2)
             equal((bob.archived(), bob.archived(ROOM)), (["kept"], ["kept"]), "the archives")

@@ -173,15 +173,21 @@ function Import:send(channel, messages)
     end
 end
 
--- Returns the set of the keys that an archive has or had, although no import position says so. The source has such
--- messages after an export, or after a repair that has changed the positions.
+-- Whether an earlier import has passed the position of a message. Lethe then no longer accepts the message.
+local function is_passed(state, message)
+    local reached, its = state.import_position, message.import_position
+    if not reached then
+        return false
+    end
+    return its.timestamp < reached.timestamp or its.timestamp == reached.timestamp and its.count <= reached.count
+end
+
+-- Returns the set of the keys of these messages that an archive has, or is known to have had. The import position is no
+-- evidence for that: it may come from another storage, or from before a repair of this one.
 local function known_keys(view, state, messages)
-    local keys, position = {}, state.import_position
+    local keys = {}
     for _, message in ipairs(messages) do
-        local its = message.import_position
-        local is_passed = position and (its.timestamp < position.timestamp
-            or its.timestamp == position.timestamp and its.count <= position.count)
-        keys[#keys + 1] = not is_passed and message.payload.key or nil
+        keys[#keys + 1] = message.payload.key
     end
 
     local is_known = {}
@@ -195,17 +201,20 @@ local function known_keys(view, state, messages)
     return is_known
 end
 
--- state: that of the channel before this import.
+-- state: that of the channel before this import. Returns the number of messages that the archive lacks, but that are
+-- too old to be added.
 function Import:send_batch(channel, state, messages)
     local floors, counts = self.host.floors, self.counts
     self.report:count(#messages, channel)
     self.floor = floors:prepare_write(channel)
 
     local is_known = state.last_seq > 0 and known_keys(floors:view(channel, self.store), state, messages) or {}
-    local wanted, last = {}, messages[#messages]
+    local wanted, too_old, last = {}, 0, messages[#messages]
     for _, message in ipairs(messages) do
         if message.payload == Items.PLACEHOLDER or is_known[message.payload.key] then
             counts.known = counts.known + 1
+        elseif is_passed(state, message) then
+            too_old = too_old + 1
         else
             wanted[#wanted + 1] = message
         end
@@ -213,7 +222,7 @@ function Import:send_batch(channel, state, messages)
     self:send(channel, wanted)
 
     -- The import position must pass what was withheld. A later import may no longer know that it was erased.
-    if wanted[#wanted] ~= last then
+    if wanted[#wanted] ~= last and not is_passed(state, last) then
         last.from_uid, last.payload, last.ttl = Names.sender(self.host.name), Items.PLACEHOLDER, 1
         local reply = self.host.cluster:call("POST", channel.path .. "/messages:batch", { messages = { last } })
         local result = reply.results[1]
@@ -221,6 +230,7 @@ function Import:send_batch(channel, state, messages)
             self.host.cluster.fail(tostring(result.code), tostring(result.detail), result.status)
         end
     end
+    return too_old
 end
 
 ---- Reading -----------------------------------------------------------------------------------------------------------
@@ -268,6 +278,7 @@ end
 
 function Import:copy_archive(channel, owner)
     local state = self.host.cluster:call("GET", channel.path)
+    local too_old = 0
 
     -- The timestamps of a channel never fall, so an item that is out of order gets that of the one before.
     local messages, bytes, latest, count = {}, 0, Items.timestamp(0), 0
@@ -290,12 +301,17 @@ function Import:copy_archive(channel, owner)
         end
 
         if #messages == BATCH_MESSAGES or bytes >= BATCH_BYTES then
-            self:send_batch(channel, state, messages)
+            too_old = too_old + self:send_batch(channel, state, messages)
             messages, bytes = {}, 0
         end
     end
     if #messages > 0 then
-        self:send_batch(channel, state, messages)
+        too_old = too_old + self:send_batch(channel, state, messages)
+    end
+
+    if too_old > 0 then
+        self.report:omit("%d messages of %s, which are older than the end of an earlier import. Either they were " ..
+            "deleted since, or that import did not copy them", too_old, channel.id)
     end
 end
 
