@@ -230,8 +230,8 @@ def result_lines(report):
         )
     if "routine" in run:
         items.append(
-            "- After ordinary deletes and expiry, *routine purges* remove the bytes later. By default,\n"
-            f"  these write {routine_ratio(run):.1f} times the size of the store each day."
+            "- After ordinary deletes and expiry, *routine purges* remove the bytes later. They run twice a day\n"
+            f"  by default, which here writes {routine_ratio(run):.1f} times the size of the store each day."
         )
     if not items:
         return []

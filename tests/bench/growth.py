@@ -234,12 +234,12 @@ NAMES = {
     "mib_per_s": "MiB/s",
     "cpu_us": "CPU µs per message",
     "written_bytes": "bytes written per message",
-    "reads": "file reads per message",
+    "reads": "read calls per message",
     "recent_us": "CPU µs per page of newest messages",
     "old_us": "CPU µs per page of old messages",
     "table_bytes": "bytes stored per message",
     "tables": "data files",
-    "log_mib": "log files, MiB",
+    "log_mib": "logs of writes on disk, MiB",
     "cache_mib": "cache of data files, MiB",
     "peak_mib": "peak memory, MiB",
     "send_leader": "sends via the leader",
@@ -309,7 +309,8 @@ SIZING_TEXT = """\
 - A node has 32 GiB of memory, of which 24 GiB serve as a cache for data files.
 - A node has 2 TiB of SSD, and messages may fill half of it. The rest is for logs, for merging data files, and for
   taking over the slots of a lost node.
-- A replacement node receives its data files at about 16 MiB/s, the [default rate](reference/sizing.md#rates).
+- A replacement node receives its data files at about 16 MiB/s.
+  (The [default rate](reference/sizing.md#rates) is 32 MiB/s before compression.)
   Lethe raises that rate if necessary to finish in 12 hours.
 
 | messages | one copy of all data, GiB | nodes | data on each node, GiB | hours to replace a node | slots |

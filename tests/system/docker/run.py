@@ -489,7 +489,7 @@ def restored_node_yields(one):
 
     retry(has_exited_thrice, PATIENCE, "the restored node yields")
     one.send_round((1, 2), 70, 1)
-    one.follow_readme("A node that was restored by mistake")
+    one.follow_readme("A mix of restored and old nodes")
     one.wait_ready(NODES)
     one.check_equal()
 
