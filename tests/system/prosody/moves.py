@@ -43,6 +43,17 @@ def copy(prosody, direction, other):
     return tuple(run(words, 120, may_fail=True, cwd=prosody.folder)[:2])
 
 
+def write_sql_archive(prosody, items):
+    """Fills Ann's archive in the storage sql. items: of (key, time)."""
+    copy(prosody, "import", "sql")  # creates the tables
+    with contextlib.closing(sqlite3.connect(prosody.data / "db")) as database, database:
+        database.executemany(
+            'INSERT INTO prosodyarchive (host, user, store, key, "when", "with", type, value) '
+            "VALUES ('localhost', 'ann', 'archive', ?, ?, '', 'xml', '<message/>')",
+            items,
+        )
+
+
 def left_out(output):
     return re.findall(r"LEFT OUT: (.*)", output)
 
@@ -97,13 +108,7 @@ def test_an_import_goes_on_after_a_damaged_row(site):
 def test_an_import_reports_what_is_older_than_an_earlier_import(site):
     """The server once changed from internal to sql, so each has a part of Ann's archive."""
     prosody, now = site.prosody(SQL_FILE), int(time.time())
-    copy(prosody, "import", "sql")  # creates the tables
-    with contextlib.closing(sqlite3.connect(prosody.data / "db")) as database, database:
-        database.execute(
-            'INSERT INTO prosodyarchive (host, user, store, key, "when", "with", type, value) '
-            "VALUES ('localhost', 'ann', 'archive', 'newer', ?, '', 'xml', '<message/>')",
-            [now - 60],
-        )
+    write_sql_archive(prosody, [("newer", now - 60)])
     write_archive(prosody, HOST, "archive/ann", BOB, ages=[7200, 3600])
     check("1 messages copied" in copy(prosody, "import", "sql")[1], "the newer message was not copied")
 
@@ -112,6 +117,41 @@ def test_an_import_reports_what_is_older_than_an_earlier_import(site):
         equal((code, len(left_out(output))), (1, 1), output)
         check(re.match(r"2 messages of \S*/ann/archive", left_out(output)[0]), output)
     check("The import is complete" in copy(prosody, "import", "sql")[1], "a message that Lethe has is reported")
+
+
+def test_an_import_brings_back_no_message_whose_position_has_moved(site):
+    """Both storages have the same messages, but sql keeps only whole seconds."""
+    prosody, start, archive = site.prosody(SQL_FILE), int(time.time()) - 60, f"{HOST}/ann/archive"
+    write_sql_archive(prosody, [("kept", start), ("deleted", start + 1)])
+    prosody.ctl("mod_storage_lethe", "import", "sql")
+    site.cluster.node(1).insist("DELETE", site.channel_path(prosody, archive) + "/messages/2")
+
+    write_items(prosody, HOST, "archive/ann", [("kept", start + 0.5, BOB, "a"), ("deleted", start + 1.5, BOB, "b")])
+    code, output = copy(prosody, "import", "internal")
+    equal((code, site.channel(prosody, archive)["last_seq"]), (1, 2), output)
+
+
+def test_an_import_continues_an_archive_without_deletes(site):
+    prosody, now = site.prosody(), int(time.time())
+    items = [("first", now - 2, BOB, "a"), ("second", now - 1, BOB, "b")]
+    for count in (1, 2):
+        write_items(prosody, HOST, "archive/ann", items[:count])
+        output = prosody.ctl("mod_storage_lethe", "import", "internal")
+        check(f"1 messages copied, {count - 1} copied or erased before" in output, output)
+
+
+def test_an_import_reports_the_archive_of_a_name_that_is_used_again(site):
+    prosody = site.prosody()
+    with prosody:
+        with Client(prosody, "ann") as ann:
+            ann.send(BOB, "of the first account")
+        control(prosody, "delete", "ann")
+        wait_for_certificates(prosody, 2)
+        control(prosody, "register", "ann")
+
+    write_items(prosody, HOST, "archive/ann", [("later", time.time() + 2, BOB, "of the second account")])
+    code, output = copy(prosody, "import", "internal")
+    check(code == 1 and "has erased the accounts" in "".join(left_out(output)), output)
 
 
 def test_an_import_says_what_it_has_put_late(site):

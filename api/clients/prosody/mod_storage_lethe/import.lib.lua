@@ -1,6 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
--- Copies archives into Lethe, for command.lib.lua. Each message has an import position, so a repeated import adds only
--- what is new, and brings back nothing that was deleted.
+-- Copies archives into Lethe, for command.lib.lua. A repeated import finds the messages that it has copied by their
+-- keys. A message that it does not find could be a deleted one, so it continues only archives that have had no delete.
 local base64 = require "util.encodings".base64.encode
 local configmanager = require "core.configmanager"
 local datamanager = require "util.datamanager"
@@ -182,6 +182,13 @@ local function is_passed(state, message)
     return its.timestamp < reached.timestamp or its.timestamp == reached.timestamp and its.count <= reached.count
 end
 
+-- Whether an archive may have lost messages that an earlier import has copied. Import positions cannot tell these from
+-- new ones, because the position of a message changes with the storage, and with a repair of the messages before it.
+local function may_have_lost_imports(view, state)
+    local has_deletes = state.deleted_count > 0 or view.floor > 0 or next(view.changes) ~= nil
+    return state.import_position ~= nil and has_deletes
+end
+
 -- Returns the set of the keys of these messages that an archive has, or is known to have had. The import position is no
 -- evidence for that: it may come from another storage, or from before a repair of this one.
 local function known_keys(view, state, messages)
@@ -201,20 +208,25 @@ local function known_keys(view, state, messages)
     return is_known
 end
 
--- state: that of the channel before this import. Returns the number of messages that the archive lacks, but that are
--- too old to be added.
+-- state: that of the channel before this import. Returns the number of messages that the archive lacks, but that
+-- cannot be added.
 function Import:send_batch(channel, state, messages)
     local floors, counts = self.host.floors, self.counts
     self.report:count(#messages, channel)
     self.floor = floors:prepare_write(channel)
 
-    local is_known = state.last_seq > 0 and known_keys(floors:view(channel, self.store), state, messages) or {}
-    local wanted, too_old, last = {}, 0, messages[#messages]
+    local is_known, is_closed = {}, false
+    if state.last_seq > 0 then
+        local view = floors:view(channel, self.store)
+        is_known, is_closed = known_keys(view, state, messages), may_have_lost_imports(view, state)
+    end
+
+    local wanted, refused, last = {}, 0, messages[#messages]
     for _, message in ipairs(messages) do
         if message.payload == Items.PLACEHOLDER or is_known[message.payload.key] then
             counts.known = counts.known + 1
-        elseif is_passed(state, message) then
-            too_old = too_old + 1
+        elseif is_closed or is_passed(state, message) then
+            refused = refused + 1
         else
             wanted[#wanted + 1] = message
         end
@@ -222,7 +234,7 @@ function Import:send_batch(channel, state, messages)
     self:send(channel, wanted)
 
     -- The import position must pass what was withheld. A later import may no longer know that it was erased.
-    if wanted[#wanted] ~= last and not is_passed(state, last) then
+    if wanted[#wanted] ~= last and not is_closed and not is_passed(state, last) then
         last.from_uid, last.payload, last.ttl = Names.sender(self.host.name), Items.PLACEHOLDER, 1
         local reply = self.host.cluster:call("POST", channel.path .. "/messages:batch", { messages = { last } })
         local result = reply.results[1]
@@ -230,7 +242,7 @@ function Import:send_batch(channel, state, messages)
             self.host.cluster.fail(tostring(result.code), tostring(result.detail), result.status)
         end
     end
-    return too_old
+    return refused
 end
 
 ---- Reading -----------------------------------------------------------------------------------------------------------
@@ -278,7 +290,7 @@ end
 
 function Import:copy_archive(channel, owner)
     local state = self.host.cluster:call("GET", channel.path)
-    local too_old = 0
+    local refused = 0
 
     -- The timestamps of a channel never fall, so an item that is out of order gets that of the one before.
     local messages, bytes, latest, count = {}, 0, Items.timestamp(0), 0
@@ -301,24 +313,25 @@ function Import:copy_archive(channel, owner)
         end
 
         if #messages == BATCH_MESSAGES or bytes >= BATCH_BYTES then
-            too_old = too_old + self:send_batch(channel, state, messages)
+            refused = refused + self:send_batch(channel, state, messages)
             messages, bytes = {}, 0
         end
     end
     if #messages > 0 then
-        too_old = too_old + self:send_batch(channel, state, messages)
+        refused = refused + self:send_batch(channel, state, messages)
     end
 
-    if too_old > 0 then
-        self.report:omit("%d messages of %s, which are older than the end of an earlier import. Either they were " ..
-            "deleted since, or that import did not copy them", too_old, channel.id)
+    if refused > 0 then
+        self.counts.refused = self.counts.refused + refused
+        self.report:omit("%d messages of %s, which an earlier import has missed, or which were deleted since",
+            refused, channel.id)
     end
 end
 
 -- Returns the set of the owners whose archives are copied; "" is the host itself.
 function Import:begin_store(host, store, source)
     self.host, self.store, self.source = host, store, source
-    self.counts = { stored = 0, known = 0, forgotten = 0, anonymous = 0, late = 0 }
+    self.counts = { stored = 0, known = 0, refused = 0, forgotten = 0, anonymous = 0, late = 0 }
 
     local owners = { [""] = true }
     for owner in source:users() do
@@ -331,7 +344,7 @@ end
 function Import:end_store(is_whole)
     local counts, host = self.counts, self.host.name
     assert(Stores.note_import(self.host.others, self.store, self.from, is_whole))
-    if counts.stored + counts.known + counts.forgotten == 0 then
+    if counts.stored + counts.known + counts.refused + counts.forgotten == 0 then
         return
     end
 
@@ -349,8 +362,8 @@ function Import:end_store(is_whole)
             :format(counts.anonymous))
     end
     if counts.forgotten > 0 then
-        print(("    %d are NOT copied, because Lethe has erased the accounts of their owners. If later accounts " ..
-            "have these names, import into other lethe_channels"):format(counts.forgotten))
+        self.report:omit("%d messages, because Lethe has erased the accounts of their owners. If later accounts " ..
+            "have these names, import into other lethe_channels", counts.forgotten)
     end
 end
 
