@@ -364,7 +364,7 @@ ROWS = (
     ("point-local", "read of one message from the local replica"),
     ("page", "read of 100 messages, linearizable, 64 clients"),
     ("page-local", "read of 100 messages from the local replica"),
-    ("delete-10k", "delete of 10,000 messages, 1 client"),
+    ("delete-10k", "request that deletes 10,000 messages, 1 client"),
 )
 
 
