@@ -203,14 +203,15 @@ struct row_delete_job {
     uint64_t held_messages;       /* DELETE_JOB_HELD: the selected messages that it had to leave */
     uint8_t channels;             /* enum job_channels */
     struct bytes channel_numbers; /* values of row_channel.number, each as le64 */
-    /* Only for an ended job that selects by user. `left_rows` lists the rows of the index of users that the job has
-     * selected but not removed, and that are older than the job. Each is the le64 of user_row_id. lists_left_rows
-     * says whether the list is complete. */
+
+    /* An ended job no longer has the names of its users. The next two lists keep what is still needed of them. Each has
+     * a flag that says whether the list is complete.
+     *
+     * For an undo: the rows that the job's users still have in the index of users. A user with any other row from
+     * before the job was not selected. Each item is the le64 of user_row_id. */
     bool lists_left_rows;
     struct bytes left_rows;
-    /* Only for an ended job that selects by user. `user_channels` lists the selected channels in which its users had
-     * rows in the index of users when it ended. lists_user_channels says whether the list is complete. Only a job
-     * that a purge of erasures needs has this list (job_concerns_erasures). */
+    /* For the purge: the channels in which the job's users have written. Empty unless job_concerns_erasures. */
     bool lists_user_channels;
     struct bytes user_channels; /* values of row_channel.number, each as le64 */
 };

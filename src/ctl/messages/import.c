@@ -12,8 +12,8 @@
  *
  * It follows that once a line is stored, an earlier line of its channel that has failed can never be stored. So
  * after a line has failed, no more lines of its channel are sent. If the channel of the failed line is unknown, the
- * import goes on. But correcting that line may shift the import positions of later lines, and a second import would
- * then store them again. So those later lines are not sent (track_stray_line in import_input.c has an example).
+ * import goes on, except for the lines whose import positions a correction of that line could shift. A second import
+ * would store those again (track_stray_line in import_input.c has an example).
  *
  * In a dry run, the server only checks the form of the lines, and the workers predict the results.
  *

@@ -16,8 +16,8 @@
  * - A sweep finds the users who have no message left in a channel, in all channels of a slot (a shard of the channels).
  *   It runs in steps, each of which does a limited amount of work.
  * - A user row says that a user has written in a channel, and at which seq (message number) first. A DROP_SENDERS
- *   command first marks such a row as idle. A later one removes it, once the deletes of the user's messages have left
- *   the delete log and the files of all nodes.
+ *   command first marks such a row as idle. A later one removes it, once no node has the user's deleted messages
+ *   in its files, and the records of these deletes have expired.
  * - The window is the part of the user rows that is in memory, sorted by channel.
  * - A candidate is "unseen" while no message of that user was found.
  * - A channel is "left out" if the sweep must not or need not change any of its user rows.
@@ -160,9 +160,8 @@ static enum err choose_candidates(struct step *step)
     for (; err == OK && step->work < STEP_WORK && window_has_row_of_channel(sweep); step->work++) {
         struct window_row *sender = window_pop(&sweep->window);
 
-        /* An idle row must stay until the deletes of its user's messages have left the delete log and all files. This
-         * has happened for the rows that were marked idle up to the log index removable_index. Finding that index costs
-         * a read, so do it only once, at the first idle row. */
+        /* An idle row can be removed if it was marked at or before the log index removable_index. Finding that index
+         * costs a read, so do it only once, at the first idle row. */
         if (sender->row.is_idle && !has_removable_index) {
             err = senders_find_removable(view_rows(&step->view), &step->state, &removable_index);
             has_removable_index = true;

@@ -37,7 +37,7 @@ struct prefetch {
     struct msg_missing missing; /* what step 1 has not found in memory */
     struct list jobs;           /* struct read_job: queued or running */
     uint32_t rounds;            /* how often step 2 has run */
-    bool is_held;               /* the caller of reads_check or reads_fetch has not released it yet */
+    bool is_held;               /* the caller that has started it has not released it yet */
     bool resumes_parked;        /* the group's parked entries (disk.h) are applied when this prefetch ends */
     struct why why;             /* the first error */
 };
@@ -301,8 +301,8 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
 {
     struct msg_missing missing = {0};
 
-    /* Looking up the rows (step 1) reveals any damage. Try that at once, unless the disk thread is using the state
-     * machine's caches. */
+    /* Each read verifies a checksum, so to prefetch the rows is to check them. Try the lookups (step 1) at once, unless
+     * the disk thread is using the state machine's caches. */
     bool is_postponed = disk_uses_state_machine(group->node);
     *ret_err = is_postponed ? ERR_WOULD_WAIT : try_lookups(group, command, &missing, why);
     if (*ret_err != ERR_WOULD_WAIT) {

@@ -28,9 +28,11 @@ void reads_for_new_entry(struct group *group, raft_index index, struct blob *com
  * disk_resume when the first entry's rows are read. */
 void reads_for_parked(struct group *group);
 
-/* Checks that the rows that a command needs are not damaged. Returns NULL if the result is known at once; *ret_err and
- * why then have it. Otherwise returns a prefetch, and prefetch_result gives the result later. The caller owns the
- * prefetch until prefetch_release.
+/* Checks that the rows that a command needs are not damaged. The only voter of a slot calls this before it logs a
+ * command, because a logged command that cannot be applied would halt the slot.
+ *
+ * Returns NULL if the result is known at once; *ret_err and why then have it. Otherwise returns a prefetch, and
+ * prefetch_result gives the result later. The caller owns the prefetch until prefetch_release.
  * Errors: ERR_CORRUPT       a row is damaged
  *         ERR_DISK_FAILED   the node will stop */
 struct prefetch *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why);

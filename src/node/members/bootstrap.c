@@ -409,7 +409,6 @@ enum err offer_save(struct node *node, struct bytes encoded_identity, struct mem
         return ERR_NEW_DIRECTORY;
     }
 
-    /* The offer gets the newer table as its current one. */
     received.id = self->id;
     if (table->revision > 0) {
         received.table = *table;
