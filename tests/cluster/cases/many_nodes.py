@@ -109,7 +109,8 @@ class Life:
 
     def one_change(self):
         few, many = len(self.nodes()) < self.count, len(self.nodes()) > self.count
-        names = ["replace", "drain", "take_back"] + ([] if many else ["add"]) + ([] if few else ["remove"])
+        # A removal that is cancelled too late also costs a node, and a drain needs more nodes than replicas.
+        names = ["replace", "drain"] + ([] if many else ["add"]) + ([] if few else ["remove", "take_back"])
         name = self.random.choice(names)
         self.told[name] = self.told.get(name, 0) + 1
         getattr(self, name)()
