@@ -119,7 +119,7 @@ REAL_CHAT = {
     **load_row("chat_none", "chat_user"),
 }
 ROUTINE = {
-    "deletes that waited for the purge": figure("routine", "pending_deletes", 0),
+    "deletes whose bytes the purge had to remove": figure("routine", "pending_deletes", 0),
     "size of the data files, MB": lambda run: f"{1000 * run['routine']['before']['gb']:,.0f}",
     "MB written": lambda run: f"{extra_mb(run, 'routine'):,.0f}",
     "duration of the purge, seconds": figure("routine", "purge_s", 0),
@@ -144,8 +144,8 @@ ones arrive. For each 100 sends, one message is deleted and one is edited.
 The table also shows two special cases:
 
 - The first erasure after a *pause*, a time with sends but no erasures. It has more new data to merge.
-- An erasure that also removes the user's rooms, including their names. For each room, it
-  [rewrites a whole shard](reference/sizing.md#what-an-erasure-writes) of the store, instead of a few files."""
+- An erasure that also removes the user's rooms, including their names. For each room, it rewrites
+  [a fixed fraction of the store](reference/sizing.md#what-an-erasure-writes), which matters only in large stores."""
 ABOUT_ROUTINE = "**A routine purge.** The realistic chat goes on without erasures, and one routine purge runs."
 ABOUT_ROUTINE_WITH_ERASURES = "**Both at once.** Users are erased while a routine purge runs."
 ABOUT_RATIOS = f"""\
@@ -215,6 +215,7 @@ def result_lines(report):
         return []
 
     run, items = runs[-1], []
+    was_busy = "--busy" in run["origin"]["command"]
     if "chat_user" in run:
         items.append(
             f"- With frequent erasures (one every {PERIOD_S} seconds), each writes"
@@ -240,6 +241,7 @@ def result_lines(report):
         "**[Erasures](#erasures-during-sends).** An *erasure* deletes messages, and at once rewrites the files that",
         f"contain their bytes. In this test, each erasure removes what one user wrote in {ROOMS_OF_USER} rooms.",
         f"The node stores {run['gb']:.1f} GB, and gets {RATE:,} sends a second while old messages expire.",
+        *(["Other programs ran on the machine, so the times are on the high side."] if was_busy else []),
         "",
         *items,
         "",
@@ -262,8 +264,8 @@ In the tables:
 - *MB written* counts only the extra writes, compared with the same workload without erasures and purges.
 - *p99 of sends* is the time within which 99 % of the sends get their reply. The factor in parentheses compares it with
   the same workload without erasures and purges.
-- The *load average* shows how busy [the machine](#how-the-benchmarks-ran) was. If it exceeds the number of cores,
-  times are unreliable, and the smaller store can even look slower than the larger one.
+- The *load average* shows how busy [the machine](#how-the-benchmarks-ran) was. Where it is far above the
+  number of cores, the machine was overloaded: trust the bytes more than the times.
 """
 ABOUT_BLOCKED = """\
 An erasure can also *block* its user: Lethe then keeps the name, and refuses new messages from that user. This table
@@ -283,7 +285,7 @@ def bulk_lines(result):
     return [
         "### A bulk load after erasures",
         "",
-        "This test checks whether erasures make later writes more costly. It takes two copies of a store, and erases",
+        "This test measures how erasures change the cost of later writes. It takes two copies of a store, and erases",
         f"users in one of them. Then it adds {result['gb']:g} GB of messages to each. Compared with the other copy,",
         f"the one with erasures needs {written:.2f} times the disk writes for that, and {cpu:.2f} times the CPU time.",
         "",

@@ -423,7 +423,7 @@ via any node. It is computed round by round, so it differs a little from dividin
 
 ![Capacity of three, five and nine nodes](images/growth-nodes.svg)
 
-Going via the leader gains little here, so choose the way that is simpler for you.
+Neither way is always faster here, so choose the one that is simpler for you.
 
 Do not expect three times the capacity from three times the nodes, for two reasons:
 
@@ -437,8 +437,8 @@ That spreads the work more evenly. A cluster can have up to 64 nodes, but no mor
 ## The other measurements
 
 Each of the following tests varies one thing: the number of messages, slots, channels or clients, or the size of a
-message. The first test uses one node, and the others three. The nodes and the load generator share one machine, so
-compare the rows with each other, and expect other rates on your machines.
+message. The number of messages is tested on one node, and the rest on three. The nodes and the load generator share
+one machine, so compare the rows with each other, and expect other rates on your machines.
 
 *p50* is the median latency, and *p99* its 99th percentile.
 """

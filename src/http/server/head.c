@@ -6,7 +6,7 @@
  *
  * 1. The head must have the size that its names and values would have in the usual form, "Name: value" CR LF.
  * 2. Two faults can cancel out in that sum. But the strings point into the received head, so their addresses must also
- *    be spaced as in the usual form. The addresses are only compared, never used to read memory (docs/decisions.md). */
+ *    be spaced as in the usual form. The addresses are only compared, never used to read memory. */
 #include "http/server/head.h"
 
 #include <microhttpd.h>
