@@ -103,7 +103,6 @@ void config_print(const struct config *config, struct buf *out)
         buf_printf(out, "%s: ", last_word(key));
         config_value_text(config, (enum config_option)i, out);
 
-        /* Pad the line, so that the comments are aligned. */
         size_t column = out->len - start;
         int padding = column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0;
         buf_printf(out, "%*s # %s, %s\n", padding, "", config_source_name(config->sources[i]),

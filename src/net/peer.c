@@ -20,7 +20,7 @@
  * tried. When a connection breaks, its send queue is cleared.
  *
  * A peer is up while the MAIN links in both directions are open, unless it is a newer peer. update_up_state tells
- * the owner of each change. The owner must not remove the peer in those two callbacks (see net_set_members). */
+ * the owner of each change. The owner must not remove the peer while it is being told (see net_set_members). */
 #include <event2/buffer.h>
 #include <inttypes.h>
 #include <stdio.h>

@@ -445,7 +445,8 @@ static enum err put_user_row(struct msg_merge *merge, const struct sender *sende
     if (err != OK && err != ERR_NOT_FOUND)
         return merge_check_read(merge, err, why);
 
-    /* The slot's checksum is the sum of the hashes of its rows, so replace the old row's hash with the new one. */
+    /* Merge the old row into the new one, which counts as last renewed at the later of their log indexes. An idle mark
+     * is dropped, because the user has messages again. The slot's checksum is the sum of the hashes of its rows. */
     if (err == OK) {
         merge_sub_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &old));
         row.log_index = MAX(old.log_index, row.log_index);
