@@ -240,7 +240,7 @@ NAMES = {
     "table_bytes": "bytes stored per message",
     "tables": "data files",
     "log_mib": "logs of writes on disk, MiB",
-    "cache_mib": "cache of data files, MiB",
+    "cache_mib": "RocksDB's own cache, MiB",
     "peak_mib": "peak memory, MiB",
     "send_leader": "sends via the leader",
     "page_leader": "pages via the leader",
@@ -306,7 +306,7 @@ SIZING_TEXT = """\
 
 - A message takes {bytes_each:.0f} bytes, as in the largest store above.
 - Three nodes have a copy of each message.
-- A node has 32 GiB of memory, of which 24 GiB serve as a cache for data files.
+- A node has 32 GiB of memory, of which 24 GiB serve as the kernel's file cache.
 - A node has 2 TiB of SSD, and messages may fill half of it. The rest is for logs, for merging data files, and for
   taking over the slots of a lost node.
 - A replacement node receives its data files at about 16 MiB/s.

@@ -89,8 +89,8 @@ static enum match match_range(struct slice range, enum media media)
     return MATCH_NONE;
 }
 
-/* Returns the value of a parameter like "q=0.5" in thousandths, or -1 if it is another parameter. An invalid value
- * counts as q=1. */
+/* Returns the value of a parameter like "q=0.5" in thousandths, or -1 if it is another parameter. The syntax is
+ * checked only loosely: a value that cannot be read counts as q=1. */
 static int parse_quality(struct slice parameter)
 {
     if (!has_prefix_ignoring_case(parameter, "q="))
