@@ -90,7 +90,7 @@ static enum match match_range(struct slice range, enum media media)
 }
 
 /* Returns the value of a parameter like "q=0.5" in thousandths, or -1 if it is another parameter. The syntax is
- * checked only loosely: a value that cannot be read counts as q=1. */
+ * checked only loosely: a letter in place of a digit gives q=1. */
 static int parse_quality(struct slice parameter)
 {
     if (!has_prefix_ignoring_case(parameter, "q="))
