@@ -3,7 +3,7 @@
  * Encodes and decodes the queries, answers and results that nodes exchange when they forward a request. Each *_fields
  * function both writes and reads its value, depending on the codec (base/codec.h). The last argument of
  * codec_u8, codec_u32, codec_u64 and codec_ranges is the highest value or count that reading accepts, and that of
- * codec_block the greatest length. codec_check makes reading fail unless its condition holds. msg/types.h describes the
+ * codec_block the greatest length. codec_check makes reading fail unless its condition holds. The headers describe the
  * values.
  *
  * Terms: A *query* describes a read, and has an *answer*. A *result* is the outcome of a command, which is a write.

@@ -366,6 +366,8 @@ static enum err close_message_iter(struct msg_backup *backup)
  * Returns false after an error, or if it gives up after STEPS_PER_SEARCH messages. The caller then falls back to
  * rows_find_newest.
  *
+ * The caller needs the message only if it is newer than the channel row, so the walk may skip the older ones.
+ *
  * The calls come in the order of the channels' keys, which is also the order of the messages. So when
  * backup->message_iter reaches a message of a later channel, it stays open there, and the next call needs no seek. */
 static bool walk_to_last_message(struct msg_backup *backup, struct channel_rows rows)

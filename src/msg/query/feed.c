@@ -498,7 +498,9 @@ static enum err list_numbers_in_use(struct feed_walk *walk, struct buf *ret, str
 
 /* The phase NUMBERS: makes the reader drop the channels that were forgotten. Their delete records are gone, so it sends
  * all channel numbers that are not in use, as a FEED_FORGET event. If only the channels 3 and 7 exist, these are 1-2,
- * 4-6, and 8 up to the highest number that can have been assigned. */
+ * 4-6, and 8 up to the highest number that can have been assigned.
+ *
+ * After a read error, the event can name channels that exist. msg_get_feed then returns the error and no events. */
 static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 {
     struct feed_scan *scan = &walk->progress.scan;

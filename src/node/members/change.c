@@ -941,7 +941,6 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
      * this node as one that has never connected. */
     (void)change_update_row(node, members_find(&next, node->options.id));
 
-    /* Add a row for each chosen node whose name is new to the table. */
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
         if (is_chosen[i] && !table_knows_name(table, member->name)) {
