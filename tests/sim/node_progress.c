@@ -16,6 +16,9 @@
 
 enum {
     DONE_MS = 300000,
+    /* The time after which a node reports old delete records as overdue. They can rightly stay longer than DONE_MS,
+     * because a node pauses for up to half an hour after a slow poll of the jobs (job_poll.c). */
+    OLD_RECORDS_MS = 3600000,
     LOOK_MS = 500,
     /* Four files beyond twice the entries, the one that is written, and one for reuse. */
     SPARE_LOG_BYTES = 6 * MEMLOG_MOST_BYTES
@@ -173,8 +176,31 @@ static bool has_old_delete_record(struct machine *machine, const struct node_slo
         is_old = !find_awaited(machine, view->slot, store_iter_number(iter), NODE_PROVEN_KEEP_MS).is_proven;
     if (is_old)
         is_old = !keeps_job_for_others(machine, view->slot, state.requested_floor, store_iter_number(iter));
-    return store_iter_done(iter) == OK && (state.above_floor_count > options->delete_log_max_records ||
-                                           (is_old && !awaits_lost_node(machine->world, view->slot)));
+    return store_iter_done(iter) == OK && is_old && !awaits_lost_node(machine->world, view->slot);
+}
+
+static bool has_excess_delete_records(struct machine *machine, slot_id slot)
+{
+    struct msg_slot_state state;
+    return msg_get_slot_state(machine->msg, slot, &state, NULL) == OK &&
+           state.above_floor_count > machine->world->options.node.delete_log_max_records;
+}
+
+static bool keeps_old_delete_records(struct world *world, struct why *why)
+{
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        node_id leader = world_leader(world, slot);
+        if (leader == 0 || !world_is_member(world, leader) || world_is_stuck(world, slot))
+            continue;
+
+        struct machine *machine = &world->machines[leader];
+        struct node_slot view;
+        if (!node_get_slot(machine->node, slot, &view) || !view.holds || machine_has_damage(machine, false))
+            continue;
+        if (has_old_delete_record(machine, &view))
+            return late(why, "I54: node %llu keeps old delete records of slot %u", LLU(leader), slot);
+    }
+    return false;
 }
 
 static bool has_late_replica(struct machine *machine, slot_id slot, struct why *why)
@@ -191,8 +217,8 @@ static bool has_late_replica(struct machine *machine, slot_id slot, struct why *
         view.applied_index + 1 - view.first_index > options->log_min_keep + options->log_min_keep / 4)
         return late(why, "I54: node %llu keeps old entries of slot %u, from %llu on", LLU(machine->id), slot,
                     LLU(view.first_index));
-    if (view.role == RAFT_LEADER && !machine_has_damage(machine, false) && has_old_delete_record(machine, &view))
-        return late(why, "I54: node %llu keeps old delete records of slot %u", LLU(machine->id), slot);
+    if (view.role == RAFT_LEADER && !machine_has_damage(machine, false) && has_excess_delete_records(machine, slot))
+        return late(why, "I54: node %llu keeps too many delete records of slot %u", LLU(machine->id), slot);
     return false;
 }
 
@@ -273,15 +299,28 @@ static void break_links_of_jobs(struct world *world)
         world_report_gone(world, id);
 }
 
-enum step wait_done(struct world *world)
+/* Runs the world until is_late returns false. Fails if that takes longer than limit_ms. */
+static enum step wait_while(struct world *world, bool (*is_late)(struct world *, struct why *), uint64_t limit_ms)
 {
     struct why why = {0};
-    break_links_of_jobs(world);
-    for (uint64_t waited_ms = 0; has_late_work(world, &why); waited_ms += LOOK_MS) {
-        if (waited_ms >= DONE_MS)
+    for (uint64_t waited_ms = 0; is_late(world, &why); waited_ms += LOOK_MS) {
+        if (waited_ms >= limit_ms)
             return step_fail(world, "%s", why.text);
         if (!world_run(world, LOOK_MS) || !world_restart_all(world))
             return STEP_FAILED;
     }
     return STEP_OK;
+}
+
+enum step wait_done(struct world *world)
+{
+    break_links_of_jobs(world);
+    enum step step = wait_while(world, has_late_work, DONE_MS);
+    if (step == STEP_OK)
+        step = wait_while(world, keeps_old_delete_records, OLD_RECORDS_MS);
+
+    /* The removal of records makes more work due, such as dropping the names of senders. */
+    if (step == STEP_OK)
+        step = wait_while(world, has_late_work, DONE_MS);
+    return step;
 }
