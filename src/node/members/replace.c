@@ -138,8 +138,10 @@ static enum err plan_replacement(const struct node *node, const struct members_r
 
     /* Each replacement uses up a row of the table for ever. A node that keeps losing its disk must not fill the
      * table. */
-    if (count_recent_replacements(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
+    if (count_recent_replacements(node, row->name) >= PER_HOUR_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
+    if (table->rows_count >= ROWS_MAX)
+        return why_set(why, ERR_CONFLICT, "the member table is half full: run 'lethectl node replace'");
 
     /* Slots can move to the new member only if they have leaders. The replacement of another node may also have to
      * finish first. */
