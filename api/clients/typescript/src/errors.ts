@@ -71,6 +71,7 @@ export class Unavailable extends LetheError {
  * - send, batch, sendMany: repeat the call with `retryKey` as its `clientMsgNo`.
  * - clear, deleteBefore, clamp: pass `problem.ranges` to deleteRanges. A repetition could select later messages.
  * - erase: if `jobId` is set, the job continues. Keep `salt`, and ask jobCertificate.
+ * - request: repeat the call only if the route is idempotent.
  * - Otherwise, repeat the call.
  */
 export class OutcomeUnknown extends LetheError {
