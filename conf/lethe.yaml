@@ -59,7 +59,7 @@ http:
   # Time limit for processing a request.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 10ms to 1h. Applied by a reload (SIGHUP).
   #request_timeout: 10s
-  # Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens also checks the Host header against this list, to prevent DNS rebinding. So if clients reach it by a domain name, add the node's URL.
+  # Origins whose web pages may send requests, such as https://app.example.org; * allows all. If the node has no access tokens and clients reach it by a domain name, also list the node's own URL: such a node refuses other domain names in the Host header, to prevent DNS rebinding.
   # Must be a list. Applied by a restart.
   #cors_origins: []
 
@@ -134,7 +134,7 @@ cluster:
     # Minimum time to keep entries.
     # Must be a whole number, from 0 to 87600 hours. Applied by a reload (SIGHUP).
     #keep_hours: 48
-    # Minimum number of entries to keep, applied or not.
+    # Minimum length of the log, counted from its newest entry. It keeps more than keep_applied_logs does only if it is the larger number.
     # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #min_keep_logs: 10000
     # Size above which the log of a slot drops its oldest entries, in spite of the minimums.

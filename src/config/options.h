@@ -77,7 +77,7 @@ struct config_list {
     HTTP(request_timeout_ms, "http.request_timeout", TIME, 10000, 10, CONFIG_HOUR_MS, "", RELOAD, \
       "Time limit for processing a request.") \
     HTTP(cors_origins, "http.cors_origins", LIST, {0}, 0, 16, "", RESTART, \
-      "Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens also checks the Host header against this list, to prevent DNS rebinding. So if clients reach it by a domain name, add the node's URL.") \
+      "Origins whose web pages may send requests, such as https://app.example.org; * allows all. If the node has no access tokens and clients reach it by a domain name, also list the node's own URL: such a node refuses other domain names in the Host header, to prevent DNS rebinding.") \
     HTTP(tls_certificate, "http.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the certificate of this node and its chain. It is read again when it changes. Empty: HTTP without TLS.") \
     HTTP(tls_key, "http.tls.key", TEXT, "", 0, 4096, "", RESTART, \
@@ -120,7 +120,7 @@ struct config_list {
     NODE(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, 48, 0, 87600, "hours", RELOAD, \
       "Minimum time to keep entries.") \
     NODE(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, 10000, 0, 1000000000, "entries", RELOAD, \
-      "Minimum number of entries to keep, applied or not.") \
+      "Minimum length of the log, counted from its newest entry. It keeps more than keep_applied_logs does only if it is the larger number.") \
     NODE(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, 64 * CONFIG_MIB, CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Size above which the log of a slot drops its oldest entries, in spite of the minimums.") \
     NODE(delete_log_retention_ms, "delete_log.retention_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \

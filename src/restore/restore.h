@@ -18,7 +18,7 @@
 enum {
     RESTORE_SOURCES_MAX = 512,    /* each needs a file descriptor, and a process may be limited to 1,024 */
     RESTORE_SEQ_MARGIN = 1000000, /* default of restore_target.seq_margin */
-    RESTORE_INDEX_GAP = 1 << 28   /* log indexes that are skipped, so that no message id is used twice */
+    RESTORE_INDEX_GAP = 1 << 28   /* log indexes that are skipped, so that no id of a lost message is reused */
 };
 
 /* ---- sources (files.c) ------------------------------------------------------------------------------ */

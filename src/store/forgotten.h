@@ -33,9 +33,10 @@ static inline bool channel_is_pseudonym(struct channel channel)
 
 struct forgotten {
     uint64_t last_seq; /* 0: the name has no row */
-    /* The *seal*: what requests have asked to delete since the channel was forgotten. They have no delete records,
-     * because a record would need the name. No undo may bring back a message up to sealed_seq, or one from before
-     * sealed_ms. */
+    /* A client can ask for a delete in a channel that is already forgotten. Nothing is left to delete then, but an undo
+     * could later bring the messages back from a backup. So the request must be remembered. The delete log cannot do
+     * that, because its records contain the name. These two numbers, the *seal*, do: no undo may bring back a message
+     * up to sealed_seq, or one from before sealed_ms. */
     uint64_t sealed_seq, sealed_ms;
 };
 
@@ -47,8 +48,8 @@ static inline bool forgotten_is_equal(struct forgotten a, struct forgotten b)
     return a.last_seq == b.last_seq && a.sealed_seq == b.sealed_seq && a.sealed_ms == b.sealed_ms;
 }
 
-/* Returns the row of a forgotten name, to be stored with store_put_deleted. A range without messages has no use for its
- * totals, so they carry the seal. */
+/* Returns the row of a forgotten name, to be stored with store_put_deleted. The seal goes into the two byte counts of
+ * the row, which a forgotten channel does not need. */
 static inline struct row_deleted row_forgotten(struct forgotten forgotten)
 {
     return (struct row_deleted){1, forgotten.last_seq, .before_start.bytes = forgotten.sealed_seq,
