@@ -38,7 +38,7 @@ http:
   # Host and port at which clients reach this node. Tools that connect to each node use it, such as 'lethectl backup'. If empty, it is http.listen, with 0.0.0.0 or [::] replaced by the host of this node in cluster.members.
   # Must be a string. Applied by a restart.
   #advertise: ""
-  # Number of threads that serve client connections. The default is half the number of processors, from 2 to 32. It rises above 2 only with 256 MiB of memory for each thread.
+  # Number of threads that serve client connections. On a large machine, the default is raised to half the number of processors, but to at most 32, and at most one for each 256 MiB of memory.
   # Must be a whole number, from 1 to 128 threads. Applied by a restart.
   #threads: 2
   # Maximum number of client connections. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. On a small machine or container, the default is lowered to 4 for each MiB of memory.
@@ -134,7 +134,7 @@ cluster:
     # Minimum time to keep entries.
     # Must be a whole number, from 0 to 87600 hours. Applied by a reload (SIGHUP).
     #keep_hours: 48
-    # Minimum length of the log, counted from its newest entry. It keeps more than keep_applied_logs does only if it is the larger number.
+    # Minimum number of entries to keep in total, counting also those that are not applied yet.
     # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #min_keep_logs: 10000
     # Size above which the log of a slot drops its oldest entries, in spite of the minimums.

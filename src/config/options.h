@@ -63,7 +63,7 @@ struct config_list {
     MAIN(http_advertise, "http.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which clients reach this node. Tools that connect to each node use it, such as 'lethectl backup'. If empty, it is http.listen, with 0.0.0.0 or [::] replaced by the host of this node in cluster.members.") \
     HTTP(threads, "http.threads", NUMBER, 2, 1, 128, "threads", RESTART, \
-      "Number of threads that serve client connections. The default is half the number of processors, from 2 to 32. It rises above 2 only with 256 MiB of memory for each thread.") \
+      "Number of threads that serve client connections. On a large machine, the default is raised to half the number of processors, but to at most 32, and at most one for each 256 MiB of memory.") \
     HTTP(max_connections, "http.max_connections", NUMBER, 16000, 1, 64000, "connections", RELOAD, \
       "Maximum number of client connections. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. On a small machine or container, the default is lowered to 4 for each MiB of memory.") \
     HTTP(max_connections_per_address, "http.max_connections_per_address", NUMBER, 0, 0, 64000, "connections", RELOAD, \
@@ -120,7 +120,7 @@ struct config_list {
     NODE(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, 48, 0, 87600, "hours", RELOAD, \
       "Minimum time to keep entries.") \
     NODE(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, 10000, 0, 1000000000, "entries", RELOAD, \
-      "Minimum length of the log, counted from its newest entry. It keeps more than keep_applied_logs does only if it is the larger number.") \
+      "Minimum number of entries to keep in total, counting also those that are not applied yet.") \
     NODE(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, 64 * CONFIG_MIB, CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Size above which the log of a slot drops its oldest entries, in spite of the minimums.") \
     NODE(delete_log_retention_ms, "delete_log.retention_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
