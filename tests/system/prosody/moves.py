@@ -8,7 +8,7 @@ import time
 
 from tests.lib import PATIENCE, check, equal, run, wait_until
 
-from .client import Client
+from .client import Client, destroy_xml, error_of
 from .server import HOST, ROOMS
 from .site import control, erasure_files, wait_for_certificates, wait_for_log
 from .user import ROOM
@@ -140,6 +140,72 @@ def test_an_import_continues_an_archive_without_deletes(site):
         check(f"1 messages copied, {count - 1} copied or erased before" in output, output)
 
 
+def chat(prosody, name, text):
+    """Sends the text to the room, and to Bob, who is offline."""
+    with Client(prosody, name) as user:
+        user.join(ROOM)
+        user.send(ROOM, text)
+        user.send(BOB, text)
+
+
+def outdated_counts(output):
+    """{store: how many of its messages in Lethe the source has deleted or changed}"""
+    return {store: int(count) for count, store in re.findall(r"changes to (\d+) messages in the store '(.*?)'", output)}
+
+
+def test_an_import_reports_what_the_source_has_deleted_since_a_trial(site):
+    prosody = site.prosody(uses_lethe=False)
+    with prosody:
+        chat(prosody, "cy", "kept")
+        chat(prosody, "ann", "SECRET")
+    prosody.configure(site.options(prosody))
+    for _ in range(2):
+        prosody.ctl("mod_storage_lethe", "import", "internal")
+
+    # The server goes on with its old storage. A retraction changes a message, and keeps its key.
+    prosody.configure("")
+    with prosody, Client(prosody, "bob") as bob:
+        equal(bob.texts(), ["kept", "SECRET"], "the offline messages")
+        control(prosody, "delete", "ann")
+    (room_file,) = prosody.data.glob("*/muc_log/team.list")
+    room_file.write_text(room_file.read_text().replace("SECRET", "HIDDEN"))
+
+    prosody.configure(site.options(prosody))
+    code, output = copy(prosody, "import", "internal")
+    equal((code, outdated_counts(output)), (1, {"archive": 1, "offline": 2, "muc_log": 1}), output)
+
+
+def test_an_import_into_new_channels_needs_both_storages_again(site):
+    prosody = site.prosody(SQL_FILE)
+    write_sql_archive(prosody, [("newer", int(time.time()) - 60)])
+    write_archive(prosody, HOST, "archive/ann", BOB, ages=[7200])
+    copy(prosody, "import", "sql")
+
+    prosody.configure(site.options(prosody) + SQL_FILE + f'lethe_channels = "7/xmpp/{prosody.folder.name}/new/"')
+    code, output = copy(prosody, "import", "internal")
+    check(code == 1 and "that 'sql' has in the store 'archive'" in output, output)
+    prosody.ctl("mod_storage_lethe", "import", "sql")
+
+
+def test_an_import_finds_an_sql_database_that_no_option_names(site):
+    prosody = site.prosody('storage = { archive = "sql", muc_log = "sql" }', uses_lethe=False)
+    with prosody:
+        chat(prosody, "cy", "hello")
+    prosody.configure(site.options(prosody))
+    code, output = copy(prosody, "import", "internal")
+    check(code == 1 and "that 'sql' has in the store 'archive'" in output, output)
+
+
+def test_an_import_brings_back_no_destroyed_room(site):
+    prosody = site.prosody()
+    write_archive(prosody, ROOMS, "muc_log/team", "message<groupchat", ages=[3600])
+    with prosody, Client(prosody, "cy") as cy:
+        cy.join(ROOM)
+        equal(error_of(cy.ask(destroy_xml(ROOM))), None, "the error")
+    prosody.ctl("mod_storage_lethe", "import", "internal")
+    equal(site.message_counts(prosody), {}, "the archives in Lethe")
+
+
 def test_an_import_reports_the_archive_of_a_name_that_is_used_again(site):
     prosody = site.prosody()
     with prosody:
@@ -261,6 +327,7 @@ def test_a_server_moves_out_with_what_its_users_can_read(site):
     site.cluster.node(1).insist("DELETE", site.channel_path(prosody, f"{ROOMS}/team/muc_log") + "/messages/1")
     output = copy(prosody, "import", "sql")[1]
     equal(set(re.findall(r"(\d+) messages copied", output)), {"0"}, output)
+    check(re.search(r"LEFT OUT: 1 messages of \S*/team/muc_log", output), output)
 
     equal(prosody.files_with("ERASED"), [], "the files with erased texts")
     for storage in ("internal", "sql"):

@@ -63,7 +63,7 @@ local function open_host(name, copier, other)
     end
 
     local host = Host.new(module:context(name))
-    host.stores, host.others = stores, Stores.open_others(name)
+    host.stores, host.others = stores, Stores.open_others(name, host.settings)
     host.other = host.others.drivers[other] or storagemanager.load_driver(name, other)
     if not host.other then
         Cluster.fail("bad-option", ("cannot load the storage module '%s' for %s"):format(other, name))

@@ -1,6 +1,10 @@
 -- SPDX-License-Identifier: Apache-2.0
--- Copies archives into Lethe, for command.lib.lua. A repeated import finds the messages that it has copied by their
--- keys. A message that it does not find could be a deleted one, so it continues only archives that have had no delete.
+-- Copies archives into Lethe, for command.lib.lua. Either side may have deleted messages since an earlier import, so
+-- a repeated import compares the two sides, and reports each difference that it cannot safely remove:
+--
+-- - A message that Lethe lacks could be a deleted one. So the import continues only archives that have had no delete.
+-- - An imported message that the source lacks, or has changed, is *outdated*. The import does not delete it, because
+--   the source may have lost it, or the administrator may have removed the old copies.
 local base64 = require "util.encodings".base64.encode
 local configmanager = require "core.configmanager"
 local datamanager = require "util.datamanager"
@@ -189,43 +193,48 @@ local function may_have_lost_imports(view, state)
     return state.import_position ~= nil and has_deletes
 end
 
--- Returns the set of the keys of these messages that an archive has, or is known to have had. The import position is no
--- evidence for that: it may come from another storage, or from before a repair of this one.
-local function known_keys(view, state, messages)
+-- Returns the items of an archive that have the keys of these messages, by key. The import position does not show which
+-- these are: it may come from another storage, or from before a repair of this one.
+local function stored_copies(view, messages)
     local keys = {}
     for _, message in ipairs(messages) do
         keys[#keys + 1] = message.payload.key
     end
 
-    local is_known = {}
+    local by_key = {}
     for _, item in ipairs(view:look_up(keys)) do
-        is_known[item.key] = true
+        by_key[item.key] = item
     end
-    for _, key in ipairs(keys) do
-        local _, is_own = Items.seq_in(key, view.channel)
-        is_known[key] = is_known[key] or is_own and view:seq_of_gone_item(key, state) ~= nil
-    end
-    return is_known
+    return by_key
 end
 
--- state: that of the channel before this import. Returns the number of messages that the archive lacks, but that
--- cannot be added.
-function Import:send_batch(channel, state, messages)
+-- Whether a message was first stored in this channel, then exported, and then deleted in Lethe.
+local function is_deleted_export(view, state, message)
+    local _, is_own = Items.seq_in(message.payload.key, view.channel)
+    return is_own and view:seq_of_gone_item(message.payload.key, state) ~= nil
+end
+
+-- state: that of the channel before this import. outdated: a set of seqs, from which this removes the unchanged copies
+-- of these messages. Returns the number of messages that the archive lacks, but that cannot be added.
+function Import:send_batch(channel, state, messages, outdated)
     local floors, counts = self.host.floors, self.counts
     self.report:count(#messages, channel)
     self.floor = floors:prepare_write(channel)
 
-    local is_known, is_closed = {}, false
-    if state.last_seq > 0 then
-        local view = floors:view(channel, self.store)
-        is_known, is_closed = known_keys(view, state, messages), may_have_lost_imports(view, state)
-    end
+    local view = floors:view(channel, self.store)
+    local copies = state.last_seq > 0 and stored_copies(view, messages) or {}
+    local is_closed = may_have_lost_imports(view, state)
 
     local wanted, refused, last = {}, 0, messages[#messages]
     for _, message in ipairs(messages) do
-        if message.payload == Items.PLACEHOLDER or is_known[message.payload.key] then
+        local copy = copies[message.payload.key]
+        if copy and Items.have_same_value(copy.payload, message.payload) then
+            outdated[copy.seq] = nil
+        end
+
+        if message.payload == Items.PLACEHOLDER or copy then
             counts.known = counts.known + 1
-        elseif is_closed or is_passed(state, message) then
+        elseif is_closed or is_passed(state, message) or is_deleted_export(view, state, message) then
             refused = refused + 1
         else
             wanted[#wanted + 1] = message
@@ -283,13 +292,33 @@ function Import:message_for(channel, position, key, value, when, with)
         Deletions.admit(sender)
         Deletions.admit(channel.account)
         payload = Items.payload(channel, key, value, when, with)
+        payload.source = self.from
         Items.note_later_owner(payload, sender, when)
     end
     return { from_uid = sender, timestamp = position.timestamp, import_position = position, payload = payload }
 end
 
+-- Returns the set of the seqs that earlier imports from this source have given to an archive, and that users can read.
+function Import:imported_seqs(channel, state)
+    local seqs = {}
+    if state.import_position then
+        for item in self.host.floors:view(channel, self.store):select({}, false, BATCH_MESSAGES) do
+            seqs[item.seq] = item.payload.source == self.from or nil
+        end
+    end
+    return seqs
+end
+
+function Import:count_outdated(seqs)
+    for _ in pairs(seqs) do
+        self.counts.outdated = self.counts.outdated + 1
+    end
+end
+
 function Import:copy_archive(channel, owner)
+    self.is_in_source[channel.id] = true
     local state = self.host.cluster:call("GET", channel.path)
+    local outdated = self:imported_seqs(channel, state) -- until the source shows that it still has them
     local refused = 0
 
     -- The timestamps of a channel never fall, so an item that is out of order gets that of the one before.
@@ -313,14 +342,15 @@ function Import:copy_archive(channel, owner)
         end
 
         if #messages == BATCH_MESSAGES or bytes >= BATCH_BYTES then
-            refused = refused + self:send_batch(channel, state, messages)
+            refused = refused + self:send_batch(channel, state, messages, outdated)
             messages, bytes = {}, 0
         end
     end
     if #messages > 0 then
-        refused = refused + self:send_batch(channel, state, messages)
+        refused = refused + self:send_batch(channel, state, messages, outdated)
     end
 
+    self:count_outdated(outdated)
     if refused > 0 then
         self.counts.refused = self.counts.refused + refused
         self.report:omit("%d messages of %s, which an earlier import has missed, or which were deleted since",
@@ -331,7 +361,8 @@ end
 -- Returns the set of the owners whose archives are copied; "" is the host itself.
 function Import:begin_store(host, store, source)
     self.host, self.store, self.source = host, store, source
-    self.counts = { stored = 0, known = 0, refused = 0, forgotten = 0, anonymous = 0, late = 0 }
+    self.counts = { stored = 0, known = 0, refused = 0, forgotten = 0, anonymous = 0, late = 0, outdated = 0 }
+    self.is_in_source = {} -- for each channel id
 
     local owners = { [""] = true }
     for owner in source:users() do
@@ -340,9 +371,25 @@ function Import:begin_store(host, store, source)
     return owners
 end
 
+-- Call this after the last archive of a store, because it adds the archives that the source no longer has.
+function Import:report_outdated()
+    local host = self.host
+    for _, channel in ipairs(host.names:list(host.cluster, self.store)) do
+        if not self.is_in_source[channel.id] then
+            self:count_outdated(self:imported_seqs(channel, host.cluster:call("GET", channel.path)))
+        end
+    end
+
+    if self.counts.outdated > 0 then
+        self.report:omit("changes to %d messages in the store '%s' of %s. '%s' has deleted or changed them since an " ..
+            "earlier import, but Lethe still has them", self.counts.outdated, self.store, host.name, self.from)
+    end
+end
+
 -- is_whole: each archive was read to its end.
 function Import:end_store(is_whole)
     local counts, host = self.counts, self.host.name
+    self:report_outdated()
     assert(Stores.note_import(self.host.others, self.store, self.from, is_whole))
     if counts.stored + counts.known + counts.refused + counts.forgotten == 0 then
         return
@@ -354,7 +401,7 @@ function Import:end_store(is_whole)
         print("    old copies: " .. datamanager.getpath("owner", host, self.store):match("^(.*)/"))
     end
     if counts.late > 0 then
-        print(("    %d come after newer messages, which Prosody stored in Lethe before this import")
+        print(("    %d come after newer messages, which Lethe had before this import, and expire only with these")
             :format(counts.late))
     end
     if counts.anonymous > 0 then

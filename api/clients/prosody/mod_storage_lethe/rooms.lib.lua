@@ -4,8 +4,11 @@
 -- A room keeps its last messages in memory, shows them to those who join, and saves one with its state. Neither an
 -- erasure nor a moderator reaches these copies, so no room may have any.
 local jid = require "util.jid"
+local now = require "util.time".now
 
+local Names = module:require "names"
 local Sends = module:require "sends"
+local Stores = module:require "stores"
 
 local MUC = "http://jabber.org/protocol/muc"
 
@@ -38,12 +41,21 @@ local function remove_old_copies()
     end
 end
 
+-- A later import must not give the history of a destroyed room to the next owner of its name.
+local function note_destruction(event)
+    local is_noted, err = Stores.note_erasure(module.host, Names.sender(event.room.jid), { deleted_at = now() })
+    if not is_noted then
+        module:log("error", "Could not note the deletion of %s for later imports: %s", event.room.jid, err)
+    end
+end
+
 local Rooms = {}
 
 -- archive: the store "muc_log".
 function Rooms.add_hooks(archive)
     module:hook("muc-add-history", keep_no_copy, -0.5) -- after mod_muc_mam (0), before the room (-1)
     module:add_timer(0, remove_old_copies) -- when the host has all its modules
+    module:hook("muc-room-destroyed", note_destruction)
 
     -- A join takes a turn, as a message does. Otherwise the new occupant would get messages while the history is read,
     -- and then get them again with it.

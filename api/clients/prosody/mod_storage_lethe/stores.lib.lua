@@ -1,6 +1,7 @@
 -- SPDX-License-Identifier: Apache-2.0
 -- Knows where each host keeps its messages. A certificate must not be saved while some are where no erasure looks.
 local configmanager = require "core.configmanager"
+local lfs = require "lfs"
 local modulemanager = require "core.modulemanager"
 local sha256 = require "util.hashes".sha256
 local storagemanager = require "core.storagemanager"
@@ -48,20 +49,30 @@ local Stores = {}
 
 ---- Other storage modules ---------------------------------------------------------------------------------------------
 
+-- Without the option `sql`, the SQL module keeps its database in Prosody's data directory.
+local function has_sql(host)
+    local is_configured = configmanager.get(host, "sql") or configmanager.get(host, "default_storage") == "sql"
+    return is_configured or lfs.attributes(prosody.paths.data .. "/prosody.sqlite") ~= nil
+end
+
 -- Opens the storage modules that a host can have used before Lethe, and the notes of imports from them.
-function Stores.open_others(host)
-    local others = { drivers = {}, imports = storagemanager.open(host, "lethe_imports") }
-    local has_sql = configmanager.get(host, "sql") or configmanager.get(host, "default_storage") == "sql"
-    for _, name in ipairs({ "internal", has_sql and "sql" or nil }) do
+function Stores.open_others(host, settings)
+    local others = { drivers = {}, imports = storagemanager.open(host, "lethe_imports"), settings = settings }
+    for _, name in ipairs({ "internal", has_sql(host) and "sql" or nil }) do
         others.drivers[name] = storagemanager.load_driver(host, name) or false
     end
     return others
 end
 
+-- An import counts only for the channels that it has filled, so it must be repeated if lethe_channels changes.
+local function name_of_import(others, driver, store)
+    return ("%s/%s to %d/%s"):format(driver, store, others.settings.channel_type, others.settings.prefix)
+end
+
 -- is_imported: whether Lethe has got all that a storage module has in a store.
 function Stores.note_import(others, store, driver, is_imported)
     local imports = others.imports:get(nil) or {}
-    imports[driver .. "/" .. store] = is_imported or nil
+    imports[name_of_import(others, driver, store)] = is_imported or nil
     return others.imports:set(nil, imports)
 end
 
@@ -69,8 +80,8 @@ local function key_of(sender)
     return "@" .. sha256(sender, true):sub(1, 32)
 end
 
--- Any other storage may have messages of a deleted account, and be imported at any later time. So the deletion is noted
--- for good, under a hash of the sender. erasure: { deleted_at, is_everywhere }
+-- Any other storage may have messages of a deleted account or room, and be imported at any later time. So the deletion
+-- is noted for good, under a hash of the sender. erasure: { deleted_at, is_everywhere }
 function Stores.note_erasure(host, sender, erasure)
     return storagemanager.open(host, "lethe_imports"):set(key_of(sender), erasure)
 end
@@ -94,7 +105,7 @@ function Stores.not_imported(host, others)
     local imports, texts = others.imports:get(nil) or {}, {}
     for _, store in ipairs(message_stores(host)) do
         for name, driver in pairs(driver_of(host, store) == "lethe" and others.drivers or {}) do
-            if not imports[name .. "/" .. store] and may_have_messages(driver, store) then
+            if not imports[name_of_import(others, name, store)] and may_have_messages(driver, store) then
                 texts[#texts + 1] = ("the messages that '%s' has in the store '%s' of %s; import or remove them")
                     :format(name, store, host)
             end
@@ -158,7 +169,7 @@ function Stores.out_of_reach(host, settings)
                 :format(store, host)
         end
     end
-    return #texts > 0 and texts or Stores.not_imported(host, Stores.open_others(host))
+    return #texts > 0 and texts or Stores.not_imported(host, Stores.open_others(host, settings))
 end
 
 return Stores
