@@ -175,6 +175,15 @@ def test_an_import_reports_what_the_source_has_deleted_since_a_trial(site):
     equal((code, outdated_counts(output)), (1, {"archive": 1, "offline": 2, "muc_log": 1}), output)
 
 
+def test_an_import_reports_a_message_that_differs_between_two_storages(site):
+    prosody, start = site.prosody(SQL_FILE), int(time.time()) - 60
+    write_sql_archive(prosody, [("retracted", start)])
+    write_items(prosody, HOST, "archive/ann", [("retracted", start, BOB, "SECRET")])
+    copy(prosody, "import", "internal")
+    code, output = copy(prosody, "import", "sql")
+    equal((code, outdated_counts(output)), (1, {"archive": 1}), output)
+
+
 def test_an_import_into_new_channels_needs_both_storages_again(site):
     prosody = site.prosody(SQL_FILE)
     write_sql_archive(prosody, [("newer", int(time.time()) - 60)])
@@ -196,12 +205,19 @@ def test_an_import_finds_an_sql_database_that_no_option_names(site):
     check(code == 1 and "that 'sql' has in the store 'archive'" in output, output)
 
 
+def create_and_destroy(prosody, room):
+    with prosody, Client(prosody, "cy") as cy:
+        cy.join(room)
+        equal(error_of(cy.ask(destroy_xml(room))), None, "the error")
+
+
 def test_an_import_brings_back_no_destroyed_room(site):
     prosody = site.prosody()
+    create_and_destroy(prosody, f"brief@{ROOMS}")
+    equal(list(prosody.data.glob("*/lethe_imports/*")), [], "the notes of a server that has nothing to import")
+
     write_archive(prosody, ROOMS, "muc_log/team", "message<groupchat", ages=[3600])
-    with prosody, Client(prosody, "cy") as cy:
-        cy.join(ROOM)
-        equal(error_of(cy.ask(destroy_xml(ROOM))), None, "the error")
+    create_and_destroy(prosody, ROOM)
     prosody.ctl("mod_storage_lethe", "import", "internal")
     equal(site.message_counts(prosody), {}, "the archives in Lethe")
 

@@ -214,7 +214,7 @@ local function is_deleted_export(view, state, message)
     return is_own and view:seq_of_gone_item(message.payload.key, state) ~= nil
 end
 
--- state: that of the channel before this import. outdated: a set of seqs, from which this removes the unchanged copies
+-- state: that of the channel before this import. outdated: a set of seqs, which this updates for the imported copies
 -- of these messages. Returns the number of messages that the archive lacks, but that cannot be added.
 function Import:send_batch(channel, state, messages, outdated)
     local floors, counts = self.host.floors, self.counts
@@ -228,8 +228,8 @@ function Import:send_batch(channel, state, messages, outdated)
     local wanted, refused, last = {}, 0, messages[#messages]
     for _, message in ipairs(messages) do
         local copy = copies[message.payload.key]
-        if copy and Items.have_same_value(copy.payload, message.payload) then
-            outdated[copy.seq] = nil
+        if copy and copy.payload.source then
+            outdated[copy.seq] = not Items.have_same_value(copy.payload, message.payload) or nil
         end
 
         if message.payload == Items.PLACEHOLDER or copy then

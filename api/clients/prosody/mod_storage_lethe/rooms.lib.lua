@@ -41,21 +41,28 @@ local function remove_old_copies()
     end
 end
 
--- A later import must not give the history of a destroyed room to the next owner of its name.
-local function note_destruction(event)
-    local is_noted, err = Stores.note_erasure(module.host, Names.sender(event.room.jid), { deleted_at = now() })
+-- A later import must not give the history of a destroyed room to the next owner of its name. Such a note stays for
+-- good, and rooms can be many, so it is written only while there is something to import.
+local function note_destruction(room, settings)
+    if #Stores.not_imported(module.host, Stores.open_others(module.host, settings)) == 0 then
+        return
+    end
+
+    local is_noted, err = Stores.note_erasure(module.host, Names.sender(room.jid), { deleted_at = now() })
     if not is_noted then
-        module:log("error", "Could not note the deletion of %s for later imports: %s", event.room.jid, err)
+        module:log("error", "Could not note the deletion of %s for later imports: %s", room.jid, err)
     end
 end
 
 local Rooms = {}
 
--- archive: the store "muc_log".
-function Rooms.add_hooks(archive)
+-- archive: the store "muc_log". settings: those of its host.
+function Rooms.add_hooks(archive, settings)
     module:hook("muc-add-history", keep_no_copy, -0.5) -- after mod_muc_mam (0), before the room (-1)
     module:add_timer(0, remove_old_copies) -- when the host has all its modules
-    module:hook("muc-room-destroyed", note_destruction)
+    module:hook("muc-room-destroyed", function(event)
+        note_destruction(event.room, settings)
+    end)
 
     -- A join takes a turn, as a message does. Otherwise the new occupant would get messages while the history is read,
     -- and then get them again with it.

@@ -6,6 +6,10 @@ local modulemanager = require "core.modulemanager"
 local sha256 = require "util.hashes".sha256
 local storagemanager = require "core.storagemanager"
 
+local NOT_IMPORTED = "the messages that '%s' has in the store '%s' of %s; import or remove them"
+local NOT_LOADED = "the messages that '%s' may have in the store '%s' of %s; that module does not load. Repair it, " ..
+    "or remove its options and any file prosody.sqlite"
+
 -- For each host and store that a module has opened in Lethe, the `reach` of its settings.
 local opened = module:shared("/*/storage_lethe/opened")
 
@@ -106,8 +110,7 @@ function Stores.not_imported(host, others)
     for _, store in ipairs(message_stores(host)) do
         for name, driver in pairs(driver_of(host, store) == "lethe" and others.drivers or {}) do
             if not imports[name_of_import(others, name, store)] and may_have_messages(driver, store) then
-                texts[#texts + 1] = ("the messages that '%s' has in the store '%s' of %s; import or remove them")
-                    :format(name, store, host)
+                texts[#texts + 1] = (driver and NOT_IMPORTED or NOT_LOADED):format(name, store, host)
             end
         end
     end
