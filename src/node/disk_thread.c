@@ -192,6 +192,7 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
             blob_unref(entries[i].payload);
             entries[i].payload = NULL;
         }
+        atomic_store_explicit(&node->disk->has_applied, true, memory_order_relaxed);
         FAILPOINT("apply.entry");
     }
     return OK;

@@ -517,6 +517,8 @@ void disk_hand_over(struct node *node)
     disk->filling = next_job;
     disk->in_flight = job;
     disk->in_flight_since_ms = node->now_ms;
+    disk->progress_age_ms = 0;
+    atomic_store_explicit(&disk->has_applied, false, memory_order_relaxed);
     node->world.disk_submit(node->world.arg, job);
 }
 
@@ -725,7 +727,12 @@ static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
 void disk_watch(struct node *node)
 {
     uint64_t job_age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
-    if (job_age_ms > NODE_DISK_STUCK_MS) {
+
+    /* A job that still applies entries is not stuck, however long it takes. Hundreds of expensive commands can be
+     * committed at once, and a restart would only have to apply them again. */
+    if (atomic_exchange_explicit(&node->disk->has_applied, false, memory_order_relaxed))
+        node->disk->progress_age_ms = job_age_ms;
+    if (job_age_ms > node->disk->progress_age_ms + NODE_DISK_STUCK_MS) {
         node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
         return;
     }
