@@ -413,7 +413,8 @@ class Tenant:
     def sweep(self):
         """A file stays for GRACE_DAYS after its message. It goes within twice that time: a day does not count if the
         full backups have stopped."""
-        staying, today = set(self.app("sweep", self.prefix)) - {self.ledger}, self.life.today
+        staying = set(self.app("sweep", self.prefix)) - {self.ledger}
+        today = time.time() // DAY  # life.today misses a day when the clocks pass midnight between two steps
         self.needed_on |= {message.file["object"]: today for message in self.files()}
         lost = [name for name, day in self.needed_on.items() if name not in staying and today - day <= GRACE_DAYS]
         check(not lost, f"{self.name}: a sweep has removed {lost}, which messages or backups name")
