@@ -37,6 +37,7 @@ STEPS = {  # and their weights
     "import": 2,
 }
 GRACE_DAYS = 62  # of a sweep
+EXIT_NOT_FOUND = 1  # of lethectl
 STEPS_A_DAY = 10
 DELETES = ("one", "several", "range", "before", "keep", "erase")
 # Each limit ends half a day after a step of the clocks. So no message becomes due while the test looks at it.
@@ -578,8 +579,10 @@ class Tenant:
         check(surely_due <= counted <= due, f"the dry run of {hold.name} counts {counted} of {due} due messages")
 
         def is_lifted():
-            self.life.site.tool("lethectl", "hold", "lift", hold.name, "--reason", "settled", "--yes", may_fail=True)
-            return hold.name not in self.life.site.tool("lethectl", "hold", "list")[1].split()
+            """After a failure, some slots can still have a hold that is no longer listed."""
+            lift = "hold", "lift", hold.name, "--reason", "settled", "--yes"
+            is_done = self.life.site.tool("lethectl", *lift, may_fail=True)[0] in (0, EXIT_NOT_FOUND)
+            return is_done and hold.name not in self.life.site.tool("lethectl", "hold", "list")[1].split()
 
         self.until(is_lifted, f"{hold.name} is lifted")
         for stopped in hold.erasures:
