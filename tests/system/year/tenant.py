@@ -37,7 +37,6 @@ STEPS = {  # and their weights
     "import": 2,
 }
 GRACE_DAYS = 62  # of a sweep
-EXIT_NOT_FOUND = 1  # of lethectl
 STEPS_A_DAY = 10
 DELETES = ("one", "several", "range", "before", "keep", "erase")
 # Each limit ends half a day after a step of the clocks. So no message becomes due while the test looks at it.
@@ -581,7 +580,8 @@ class Tenant:
         def is_lifted():
             """After a failure, some slots can still have a hold that is no longer listed."""
             lift = "hold", "lift", hold.name, "--reason", "settled", "--yes"
-            is_done = self.life.site.tool("lethectl", *lift, may_fail=True)[0] in (0, EXIT_NOT_FOUND)
+            code, _, err = self.life.site.tool("lethectl", *lift, may_fail=True)
+            is_done = code == 0 or "404 not_found" in err
             return is_done and hold.name not in self.life.site.tool("lethectl", "hold", "list")[1].split()
 
         self.until(is_lifted, f"{hold.name} is lifted")
