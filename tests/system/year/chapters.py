@@ -82,10 +82,21 @@ def rotate_secrets(life):
         with life.day("new certificates"):
             step(2)
             wait_for_token(site, old_token, 401)
-            old_certificate = site.text_of("certs", "node-db1.crt")
-            step(3)
-            check(site.text_of("certs", "node-db1.crt") != old_certificate, "db1 has got no new certificate")
-            wait_until(lambda: is_renewed(site), PATIENCE, "all nodes present their new certificates", 0.2)
+            replace_certificates(site)
+
+
+def renew_certificates(life):
+    """TLS certificates last a year, so those of an early rotation would expire soon after the end of the life."""
+    with life.day("new certificates"):
+        replace_certificates(life.site)
+
+
+def replace_certificates(site):
+    old_certificate = site.text_of("certs", "node-db1.crt")
+    with site.guide("tokens.md", {"# on your machine\n": IN_ORDERS}) as step:
+        step(3)
+    check(site.text_of("certs", "node-db1.crt") != old_certificate, "db1 has got no new certificate")
+    wait_until(lambda: is_renewed(site), PATIENCE, "all nodes present their new certificates", 0.2)
 
 
 def is_renewed(site):

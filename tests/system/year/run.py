@@ -32,6 +32,7 @@ from .tenant import DELETES, STEPS, Tenant
 LIBRARY = os.path.join(BUILD, "tools", "year.so")
 WHOLE_DAYS = 300  # a shorter life lacks the longest chapters, and only reports its figures
 AUDIT_DAYS, FAULT_DAYS = 7, 8
+RENEWAL_DAYS = 300  # of the TLS certificates
 # A step of the clocks makes them unconfirmed for a moment, and the disk of the test can really be slow.
 PASSING_ALARMS = ("clock_unconfirmed", "slow_disk")
 LOG_LINES_MAX = 20  # of a node on an ordinary day, beside its audit log
@@ -226,7 +227,8 @@ class Life:
 
         last_day = self.days // 2 - self.absence_days if self.days >= WHOLE_DAYS else self.days * 3 // 4
         days = [self.random.randint(3, 6), *self.random.choices(range(7, max(8, last_day)), k=len(order) - 1)]
-        return list(zip(sorted(days), order))
+        renewals = [(day, chapters.renew_certificates) for day in range(RENEWAL_DAYS, self.days, RENEWAL_DAYS)]
+        return sorted([*zip(sorted(days), order), *renewals], key=lambda planned: planned[0])
 
     def live(self, stack):
         os.mkdir(os.path.join(self.folder, "certificates"))
