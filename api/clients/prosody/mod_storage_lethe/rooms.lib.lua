@@ -41,8 +41,8 @@ local function remove_old_copies()
     end
 end
 
--- A later import must not give the history of a destroyed room to the next owner of its name. Such a note stays for
--- good, and rooms can be many, so it is written only while there is something to import.
+-- Notes that a room was destroyed, so that no later import gives its history to the next owner of the name. The note
+-- stays for good, and rooms can be many, so it is written only while there is something to import.
 local function note_destruction(room, settings)
     if #Stores.not_imported(module.host, Stores.open_others(module.host, settings)) == 0 then
         return
