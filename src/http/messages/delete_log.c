@@ -260,6 +260,18 @@ static void on_consumers_read(struct request *req)
     }
 }
 
+/* Returns whether the caller may see this delete. Normally, its token must allow the channel. But the record of a
+ * forgotten channel has no name to compare with a token's prefix. Like a job, such a delete is visible to the token
+ * that has requested it, which may still need the certificate. */
+static bool may_see_delete(struct request *req, const struct msg_delete_record *record)
+{
+    if (access_check_channel(req, record->channel, /* why */ NULL) == OK)
+        return true;
+
+    bool is_forgotten = record->channel.id.len == 0;
+    return is_forgotten && bytes_is_equal(record->origin.operator_name, bytes_of_string(req->caller.name));
+}
+
 /* Runs when the delete's record and proof were read. Checks the caller's access, and continues with the consumers. */
 static void on_record_read(struct request *req)
 {
@@ -276,7 +288,7 @@ static void on_record_read(struct request *req)
 
     /* A token without access to the channel must not learn that the delete exists. So it gets the same error as for
      * an unknown id (msg_get_delete). */
-    if (err == OK && access_check_channel(req, state->record.channel, &why) != OK)
+    if (err == OK && !may_see_delete(req, &state->record))
         err = why_set(&why, ERR_NOT_FOUND, "no delete has the id %u-%" PRIu64, req->slot, state->log_index);
 
     if (err != OK)

@@ -626,3 +626,27 @@ def test_files_are_private(_daemon):
         found = [os.path.join(top, name) for top, _, names in os.walk(data) for name in names]
         check(any(name.endswith(".sst") for name in found) and any(name.endswith(".log") for name in found), found)
         equal([name for name in found if os.stat(name).st_mode & 0o077], [])
+
+
+def test_a_limited_token_sees_its_deletes_in_a_forgotten_channel(_daemon):
+    it = Guarded("--cluster-slot-count", "2")
+    for name, roles in ("rooms", "write@2/room-,delete@2/room-"), ("halls", "delete@2/hall-"), ("all", "delete"):
+        it.tokens[name] = make_token(name, roles, it.file)
+
+    with it:
+        it.ask("app", "PUT", "/v1/consumers/foreign", {"channel_type": 2}, expect=200)
+        for forgetter in "rooms", "all":
+            channel = f"/v1/channels/2/room-of-{forgetter}"
+            it.ask("rooms", "POST", f"{channel}/messages", {"payload": "hi"}, expect=201)
+            deleted = it.ask("rooms", "DELETE", f"{channel}/messages/1?erase=true", expect=200).json
+            status = f"/v1/deletes/{deleted['delete_id']}"
+
+            forget = {"channel_type": 2, "channel_prefix": "room-", "forget_channels": True}
+            it.ask(forgetter, "POST", "/v1/messages:delete", forget, expect=202)
+            wait_until(lambda: not it.ask("all", "GET", status).json["channel_id"], 60, "the channel is forgotten")
+
+            shown = it.ask("rooms", "GET", status, expect=200).json
+            check("foreign" not in json.dumps(shown), f"the status names a consumer outside the prefix: {shown}")
+            wait_until(lambda: it.ask("rooms", "GET", f"{status}/certificate").status == 200, 60, "a certificate")
+            it.ask("halls", "GET", status, expect=404)
+            it.ask("halls", "GET", f"{status}/certificate", expect=404)
