@@ -5,6 +5,7 @@ import concurrent.futures
 import glob
 import os
 import shutil
+import time
 import types
 
 from tests.lib import PATIENCE, Failure, check, equal, wait_until
@@ -14,13 +15,13 @@ from tests.lib.processes import measure, processor_seconds
 
 from .alerts import Alerts
 from .model import DAY, MARK, marks_in
-from .trends import Trends
+from .trends import DedupRows, Trends
 
 BACKUP_DAYS = 8  # the schedule keeps a week of full backups
 # The name of a guest leaves after about 33 days: one for her message, 30 for its record, and two purges. A node looks
 # for old records every ten real seconds, which are several days here, and a late certificate keeps records for 7 more.
 GUEST_DAYS = 48
-ROW_KINDS = ("channel", "message", "deleted", "delete", "dedup", "user_channel", "delete_job")
+ROW_KINDS = ("channel", "message", "deleted", "delete", "user_channel", "delete_job")
 PROBES = {  # their cost must not grow
     "page": ("GET", "/v1/channels/2/acme-archive/messages?limit=40", None),
     "list": ("GET", "/v1/channels?channel_type=2&channel_prefix=acme-&limit=5", None),
@@ -43,6 +44,7 @@ class Auditor:
     def __init__(self, life):
         self.life, self.site, self.graves = life, life.site, life.graves
         self.alerts, self.trends = Alerts(life.folder), Trends()
+        self.dedup_rows = DedupRows()
         self.count, self.verified = 0, 0
 
     def audit(self):
@@ -193,6 +195,10 @@ class Auditor:
         for slot, kinds in held.rows.items():
             check(held.slots[slot]["fits"], f"slot {slot} of {node.name} does not match its digest")
             counts.update({kind: len(rows) for kind, rows in kinds.items()})
+
+        dedup = [(slot, row["log_index"], row["position"]) for slot in held.rows for row in held.of(slot, "dedup")]
+        self.dedup_rows.add(self.life.today, time.monotonic(), dedup)
+        del counts["dedup"]
 
         # A forgotten room leaves one row for good, a deleted range under the hash of its name (docs/limits.md).
         ranges = [row for slot in held.rows for row in held.of(slot, "deleted")]

@@ -28,6 +28,7 @@ from .faults import Faults
 from .machines import Site, localized
 from .model import DAY, LIMIT_S, Graves
 from .tenant import DELETES, STEPS, Tenant
+from .trends import DedupRows
 
 LIBRARY = os.path.join(BUILD, "tools", "year.so")
 WHOLE_DAYS = 300  # a shorter life lacks the longest chapters, and only reports its figures
@@ -281,6 +282,7 @@ class Life:
 
         never = [name for name in MUST_HAPPEN if not self.counts()[name]]
         check(not never, f"never happened: {never}")
+        check(self.auditor.dedup_rows.rounds > DedupRows.ROUNDS_MAX, "the life was too fast to see dedup rows expire")
         grown = self.auditor.trends.grown(self.started_on)
         check(not grown, "; ".join(grown.values()))
 

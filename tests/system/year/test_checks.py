@@ -5,7 +5,7 @@ import time
 from tests.lib import Failure, check, equal
 
 from .model import DAY, Graves, Message, Room
-from .trends import LIMITS, Trends
+from .trends import LIMITS, DedupRows, Trends
 
 
 def fails(words, call, *arguments):
@@ -70,3 +70,19 @@ def test_only_lasting_growth_is_reported():
 
         equal(steady.grown(0), {}, kind)
         equal(list(leaking.grown(0)), [kind], kind)
+
+
+def test_dedup_rows_must_expire_however_fast_the_days_are():
+    def is_accepted(seconds_a_day, lasting_rows):
+        """Each day adds a row, which stays for two days and two real minutes."""
+        rows, kept_days = DedupRows(), 2 + 120 // seconds_a_day
+        try:
+            for day in range(7, 365, 7):
+                rows.add(day, day * seconds_a_day, [*range(max(1, day - kept_days), day), *lasting_rows])
+        except Failure:
+            return False
+        return True
+
+    for seconds_a_day in 2, 10, 100:
+        check(is_accepted(seconds_a_day, []), f"rows that expire are reported at {seconds_a_day} s a day")
+        check(not is_accepted(seconds_a_day, [0]), f"a row that stays is overlooked at {seconds_a_day} s a day")

@@ -21,6 +21,36 @@ OF_A_PROCESS = ("MiB of memory", "open files", "threads")
 WARM_DAYS = 60  # the rules and the delete log have then been at their full size for a while
 
 
+class DedupRows:
+    """Checks that each row that recognizes a retry expires.
+
+    Their number says nothing. A leader looks for old rows once in a real minute, so the faster the days pass, the more
+    rows there are. Their age is therefore counted in *rounds*, each of which is long enough by both clocks."""
+
+    ROUND_SECONDS, ROUND_DAYS = 65, 2
+    # A leader first closes the generation of a row, and later removes it. Each step can need one round to become due,
+    # and another to be noticed. One more round allows for a fault.
+    ROUNDS_MAX = 5
+
+    def __init__(self):
+        self.rounds = 0
+        self.round_began = None  # (day, real seconds)
+        self.first_round = {}  # for each row
+
+    def add(self, day, seconds, rows):
+        """rows: the identities of all rows that exist now. seconds: by the monotonic clock."""
+        if self.round_began:
+            began_on, began_at = self.round_began
+            if day - began_on < self.ROUND_DAYS or seconds - began_at < self.ROUND_SECONDS:
+                return
+        self.rounds += 1
+        self.round_began = day, seconds
+
+        self.first_round = {row: self.first_round.get(row, self.rounds) for row in rows}
+        late = sorted(row for row, first in self.first_round.items() if self.rounds - first >= self.ROUNDS_MAX)
+        check(not late, f"{len(late)} dedup rows do not expire, such as {late[:3]}")
+
+
 class Trends:
     def __init__(self):
         self.figures = collections.defaultdict(dict)  # name: {day: value}
