@@ -439,7 +439,7 @@ struct node_cluster {
     /* Slots led by this node whose only copy is too damaged to be copied to other nodes, and the first such slot */
     uint32_t slots_uncopyable, first_uncopyable;
     uint32_t slots_full; /* slots led by this node that refuse appends for lack of disk space */
-    bool is_stalled;     /* the loop or a disk job has made no progress for several seconds */
+    bool is_stalled;     /* the loop has not run, or a disk job has not ended, for several seconds */
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
     struct node_readiness readiness;
     /* serving: every slot has a leader, and this node has applied its log, is accepted by the cluster, and is

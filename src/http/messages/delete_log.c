@@ -268,8 +268,11 @@ static bool may_see_delete(struct request *req, const struct msg_delete_record *
     if (access_check_channel(req, record->channel, /* why */ NULL) == OK)
         return true;
 
+    /* No token has requested an expiry, although a token can have the same name as its operator, "retention". */
+    bool is_own = !delete_is_by_retention(&record->origin) &&
+                  bytes_is_equal(record->origin.operator_name, bytes_of_string(req->caller.name));
     bool is_forgotten = record->channel.id.len == 0;
-    return is_forgotten && bytes_is_equal(record->origin.operator_name, bytes_of_string(req->caller.name));
+    return is_forgotten && is_own;
 }
 
 /* Runs when the delete's record and proof were read. Checks the caller's access, and continues with the consumers. */

@@ -650,3 +650,21 @@ def test_a_limited_token_sees_its_deletes_in_a_forgotten_channel(_daemon):
             wait_until(lambda: it.ask("rooms", "GET", f"{status}/certificate").status == 200, 60, "a certificate")
             it.ask("halls", "GET", status, expect=404)
             it.ask("halls", "GET", f"{status}/certificate", expect=404)
+
+
+def test_a_token_named_retention_does_not_own_the_expiries(_daemon):
+    it = Guarded("--cluster-slot-count", "1")
+    for name, roles in ("retention", "read@2/hall-"), ("all", "read,write,delete,admin"):
+        it.tokens[name] = make_token(name, roles, it.file)
+
+    def records():
+        return it.ask("all", "GET", "/v1/deletes?include_automatic=true", expect=200).json["deletes"]
+
+    with it:
+        it.ask("all", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi", "ttl": "1s"}, expect=201)
+        expiry = wait_until(records, 60, "the message has expired")[0]
+        equal(expiry["operator"], "retention")
+
+        it.ask("all", "POST", "/v1/messages:delete", {"channel_id": "room-1", "forget_channels": True}, expect=202)
+        wait_until(lambda: not records()[0]["channel_id"], 60, "the channel is forgotten")
+        it.ask("retention", "GET", f"/v1/deletes/{expiry['delete_id']}", expect=404)
