@@ -377,8 +377,8 @@ static enum err record_selected_channels(struct job_source source, struct row_de
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
 
-    /* Every slot runs the job. If the job's channel id belongs to another slot, the job selects nothing here.
-     * foreign_consumers, the list of change feed readers that the job does not concern, is then not needed either. */
+    /* Every slot runs the job. If the job's channel id belongs to another slot, the job selects nothing here. Then
+     * also drop foreign_consumers, to save space: the job's status takes that list from the channel's own slot. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;
