@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Files of one node are damaged at random: bits flipped, files cut, old blocks restored. The node refuses to
-start, stops, is repaired, or the damage was harmless. It never replies wrongly, and the other nodes are
-not affected. Each round starts with the original data directories and is checked separately."""
+start, stops, is repaired, asks to be replaced, or the damage was harmless. It never replies wrongly, and the other
+nodes are not affected. Each round starts with the original data directories and is checked separately."""
 import glob
 import os
 import shutil
@@ -90,6 +90,20 @@ def check_all_replicas(node):
     wait_until(ended, 90, "the check has ended", pause=0.2)
 
 
+def waits_for_replacement(cluster, node):
+    """A copy does not repair a damaged table, so such a node can keep a replica out of service (docs/decisions.md)."""
+    states = {(cluster.slot(node, slot) or {}).get("replica_state") for slot in range(cluster.slot_count)}
+    has_asked = "a table of the database is damaged: replace this node" in node.log_text(1)
+    return has_asked and "quarantined" in states
+
+
+def read_running_nodes(context, cluster):
+    """Removes the other nodes from cluster.nodes."""
+    cluster.nodes = [node for node in cluster.nodes if node.is_running()]
+    cluster.settle(90)
+    context.read_all(cluster)
+
+
 def judge(context, cluster, third):
     """Checks this round: running nodes are up to date and reply as the model does. The damaged node may
     refuse to reply."""
@@ -97,9 +111,14 @@ def judge(context, cluster, third):
         load.stop()
     context.loads.clear()
     everyone = cluster.nodes
-    cluster.nodes = [node for node in everyone if node.is_running()]
-    cluster.settle(90)
-    context.read_all(cluster)
+    try:
+        read_running_nodes(context, cluster)
+    except Failure:
+        if not waits_for_replacement(cluster, third):
+            raise
+        third.stop()
+        read_running_nodes(context, cluster)
+
     is_there = third in cluster.nodes
     cluster.nodes = [node for node in cluster.nodes if node is not third]
     if is_there:
