@@ -6,6 +6,8 @@
 -- the open sends: it sends a placeholder with the same client_msg_no. Lethe then has the message, or will never take
 -- it.
 local async = require "util.async"
+local hex = require "util.hex"
+local random = require "util.random"
 local timers = require "util.timer"
 
 local Deletions = module:require "deletions"
@@ -134,6 +136,7 @@ local function post_unless_deleted(cluster, channel, send, message, when)
             channel_type = channel.type,
             channel_id = channel.id,
             from_uid = message.from_uid,
+            salt = hex.encode(random.bytes(16)), -- so that a late attempt finds this job, and begins no other
             erase = true,
             operator = "prosody",
             reason = "account deleted",
