@@ -302,7 +302,7 @@ paths:
       operationId: deleteMessageRange
       tags:
       - deletes
-      summary: Deletes a range of messages, including both ends. Without `clamp`, the request can be repeated safely.
+      summary: Deletes a range of messages, including both ends. The request can be repeated safely.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -311,7 +311,6 @@ paths:
       - $ref: '#/components/parameters/reason'
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/dry_run'
-      - $ref: '#/components/parameters/clamp'
       - $ref: '#/components/parameters/erase'
       - $ref: '#/components/parameters/if_match'
       - $ref: '#/components/parameters/pretty'
@@ -661,41 +660,6 @@ paths:
                 $ref: '#/components/schemas/Channel'
         '304':
           $ref: '#/components/responses/NotModified'
-        default:
-          $ref: '#/components/responses/Error'
-    delete:
-      operationId: clearChannel
-      tags:
-      - deletes
-      summary: Deletes all current messages of a channel. The channel stays in lists, and `last_seq` does not change.
-      parameters:
-      - $ref: '#/components/parameters/channel_type'
-      - $ref: '#/components/parameters/channel_id'
-      - $ref: '#/components/parameters/reason'
-      - $ref: '#/components/parameters/operator'
-      - $ref: '#/components/parameters/dry_run'
-      - $ref: '#/components/parameters/clamp'
-      - $ref: '#/components/parameters/erase'
-      - $ref: '#/components/parameters/if_match'
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The messages are deleted. With `dry_run`, nothing is deleted.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            Lethe-Leader:
-              $ref: '#/components/headers/Leader'
-            Lethe-Slot-Count:
-              $ref: '#/components/headers/SlotCount'
-            Lethe-Applied-Index:
-              $ref: '#/components/headers/AppliedIndex'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/DeleteResult'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels:
@@ -3952,6 +3916,9 @@ components:
           type: integer
           format: int64
           minimum: 0
+          description: >-
+            Deletes all but this number of the newest messages. 0 clears the channel. It stays in lists, and its
+            `last_seq` does not change.
         before:
           type: string
           description: RFC 3339, milliseconds since 1970, or a duration before now like -30d. A number needs no quotes.
@@ -3969,6 +3936,7 @@ components:
           type: boolean
         clamp:
           type: boolean
+          description: Ignores seqs after the last one instead of refusing the request.
       description: >-
         Select the messages with one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep` and `before`.
         Ranges include both ends. `keep`, `before` and `clamp` depend on the messages that exist when the
@@ -6981,12 +6949,6 @@ components:
         Stores nothing, and reads nothing that is stored. It checks the token, the form of the messages, and, without
         `message_seq` or `import_position`, that their timestamps are in order and not in the future.
         A valid message gets `status` 200 and `message_seq` 0.
-      schema:
-        type: boolean
-    clamp:
-      name: clamp
-      in: query
-      description: Ignores seqs after the last one instead of refusing the request.
       schema:
         type: boolean
     erase:

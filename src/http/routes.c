@@ -13,7 +13,7 @@
 /* Abbreviations for the table. First a path, and lists of parameters or members that several routes share. */
 #define CHANNEL "/v1/channels/{channel_type}/{channel_id}"
 #define DELETE_ORIGIN "reason operator" /* read by delete_origin_given */
-#define DELETE_OPTIONS DELETE_ORIGIN " dry_run clamp erase"
+#define DELETE_OPTIONS DELETE_ORIGIN " dry_run erase"
 #define READ_PARAMETERS                                                                            \
     "start_seq end_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until consistency max_staleness min_index"
@@ -38,7 +38,10 @@
 #define SEES_RULE (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
 #define PUBLIC (ACCESS_OPEN | ACCESS_ANY_HOST)
 
-/* The first matching path wins, so a path that ends in fixed text must come before one with a {placeholder} there. */
+/* The first matching path wins, so a path that ends in fixed text must come before one with a {placeholder} there.
+ *
+ * A proxy may repeat a DELETE or a PUT, so a delete that depends on the moment must be a POST. A '#' or '?' in an id
+ * cuts a URL short, so a path that ends in {channel_id} must change nothing. */
 const struct route routes[] = {
     {"GET", "/livez", "livez", livez_run, PUBLIC, .offers = {MEDIA_TEXT, MEDIA_JSON}, .is_always_served = true},
     {"GET", "/readyz", "readyz", readyz_run, PUBLIC, .offers = {MEDIA_TEXT, MEDIA_JSON},
@@ -75,10 +78,10 @@ const struct route routes[] = {
      .members = "payload payload_encoding expected_version erase " DELETE_ORIGIN, .takes_if_match = true,
      .needs_queue_space = true},
     {"DELETE", CHANNEL "/messages/{message_seq}", "delete_one", delete_one_run, ROLE_DELETE, .offers = JSON, DELETES,
-     .parameters = DELETE_ORIGIN " dry_run erase"},
+     .parameters = DELETE_OPTIONS},
     {"POST", CHANNEL "/deletes", "delete", delete_run, ROLE_DELETE, .offers = JSON, DELETES,
      .takes = TAKES_JSON,
-     .members = "start_seq end_seq ranges seqs keep before " DELETE_OPTIONS, .takes_if_match = true},
+     .members = "start_seq end_seq ranges seqs keep before clamp " DELETE_OPTIONS, .takes_if_match = true},
     {"GET", CHANNEL "/deletes", "channel_deletes", channel_deletes_run, ROLE_READ | ROLE_DELETE,
      .offers = LISTED,
      .parameters = "since_index since until operator reason include_automatic limit cursor consistency"},
@@ -89,8 +92,6 @@ const struct route routes[] = {
     {"DELETE", CHANNEL "/retention", "end_retention", retention_delete_run, ROLE_DELETE, .offers = JSON},
     {"GET", CHANNEL, "channel", channel_run, ROLE_READ, .offers = JSON, READS,
      .parameters = "consistency max_staleness min_index"},
-    {"DELETE", CHANNEL, "clear_channel", clear_channel_run, ROLE_DELETE, .offers = JSON, DELETES,
-     .parameters = DELETE_OPTIONS, .takes_if_match = true},
     {"GET", "/v1/channels", "channels", channels_run, ROLE_READ | ACCESS_IN_BODY,
      .offers = JSON,
      .parameters =

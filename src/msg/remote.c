@@ -78,7 +78,7 @@ static void ttl_place_fields(struct codec *codec, struct msg_ttl_place *place)
 static void preview_query_fields(struct codec *codec, struct msg_delete_request *query)
 {
     codec_channel(codec, &query->channel, /* may_be_none */ false);
-    codec_u8(codec, &query->form, /* max */ MSG_DELETE_ALL);
+    codec_u8(codec, &query->form, /* max */ MSG_DELETE_BEFORE);
     codec_ranges(codec, &query->ranges, &query->ranges_count, DELETE_RANGES_MAX);
     CODEC_NUMBERS(codec, &query->keep, &query->before_ms);
     codec_bool(codec, &query->clamp);

@@ -230,8 +230,7 @@ struct msg_deletes {
 enum msg_delete_form {
     MSG_DELETE_RANGES, /* the given ranges */
     MSG_DELETE_KEEP,   /* all but the newest `keep` messages that are not deleted */
-    MSG_DELETE_BEFORE, /* all messages older than before_ms */
-    MSG_DELETE_ALL     /* all messages stored so far */
+    MSG_DELETE_BEFORE  /* all messages older than before_ms */
 };
 
 struct msg_delete_request {

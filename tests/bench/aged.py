@@ -110,7 +110,7 @@ REQUESTS = {
     "sync, unchanged": lambda c: c.sync(position=c.position),
     "sync, 100 unread": lambda c: c.sync(read_seq=c.unread_from),
     "sync, half unread": lambda c: c.sync(read_seq=c.middle),
-    "dry run, all": lambda c: c.ask("DELETE", "?dry_run=true"),
+    "dry run, all": lambda c: c.ask("POST", "/deletes", {"keep": 0, "dry_run": True}),
     "dry run, keep": lambda c: c.ask("POST", "/deletes", {"keep": 100, "dry_run": True}),
     "search of an expiry": lambda c: c.ask("POST", "/deletes", {"before": str(c.time_ms + 1), "dry_run": True}),
     "delete of the oldest": lambda c: c.ask("DELETE", f"/messages/{c.oldest.pop(0)}"),

@@ -351,7 +351,7 @@ class Checkers(unittest.TestCase):
                 ({"start_seq": 1, "end_seq": 8}, [(1, 8)]),
                 ({"seqs": [9, 4]}, [(4, 4), (9, 9)]),
                 ({"start_seq": 9, "end_seq": 99}, [(9, 10)]),
-                ({}, [(1, 10)]),
+                ({"keep": 0}, [(1, 10)]),
             ]
         ):
             world.delete(f"form{number}", ranges, form=form)
@@ -379,7 +379,7 @@ class Checkers(unittest.TestCase):
             self.assertEqual(set() if is_beside else {"C2"}, rules(world), is_beside)
 
     def test_c2_delete_covers_less_than_asked(self):
-        for form, ranges in (({}, [(1, 9)]), ({"ranges": [[4, 4], [7, 7]]}, [(4, 4)])):
+        for form, ranges in (({"keep": 0}, [(1, 9)]), ({"ranges": [[4, 4], [7, 7]]}, [(4, 4)])):
             world = story()
             world.delete("narrow", ranges, form=form, answered=False, status=504)
             self.refuse("C2", world)
@@ -420,7 +420,6 @@ class Checkers(unittest.TestCase):
     def test_p_dry_runs_of_all_forms(self):
         world = story()
         for form, ranges in (
-            ({}, [[1, 10]]),
             ({"keep": 0}, [[4, 10]]),
             ({"keep": 4}, []),
             ({"start_seq": 1, "end_seq": 4}, [[1, 4]]),

@@ -201,8 +201,6 @@ static bool form_takes(const struct msg_delete_request *request, const struct mo
         return newer >= request->keep;
     case MSG_DELETE_BEFORE:
         return message->timestamp_ms < request->before_ms;
-    case MSG_DELETE_ALL:
-        return true;
     case MSG_DELETE_RANGES:
     default:
         return false;
@@ -231,7 +229,7 @@ static void judge_preview(const struct model_channel *channel, const struct msg_
 /* Deletes that the leader resolves into ranges: keep, before, all. */
 static void do_delete_form(struct run *run)
 {
-    static const enum msg_delete_form forms[] = {MSG_DELETE_KEEP, MSG_DELETE_BEFORE, MSG_DELETE_ALL};
+    static const enum msg_delete_form forms[] = {MSG_DELETE_KEEP, MSG_DELETE_BEFORE};
     const struct model_channel *channel = any_channel(run);
     uint8_t head = reader_u8(&run->in);
     uint64_t number = reader_u8(&run->in);

@@ -26,8 +26,8 @@ def named_by(form, last):
 
 
 def is_open(form):
-    """Whether the request deletes by state: all messages ({}), all but the newest, or all that are older."""
-    return not form or "keep" in form or "before" in form
+    """Whether the request deletes by state: all but the newest messages, or all that are older."""
+    return "keep" in form or "before" in form
 
 
 def mismatch(args, state, delete, least, gone):
@@ -42,7 +42,7 @@ def mismatch(args, state, delete, least, gone):
     left = [seq for seq in state.visible(1, state.last_seq) if seq not in done]
     if "before" in form:
         return mismatch_of_age(form["before"], state, done, [seq for seq in left if seq <= least])
-    keep = form.get("keep", 0)
+    keep = form["keep"]
     if delete.ranges and len(left) + gone < keep:
         return f"should keep {keep} messages, kept {len(left)} of at most {len(left) + gone}"
     overlooked = [seq for seq in left if seq <= least]
@@ -105,8 +105,6 @@ def resolved(form, state):
     """The ranges that a request covers in this state."""
     if not is_open(form):
         return named_by(form, state.last_seq).pairs()
-    if not form:
-        return [[1, state.last_seq]] if state.last_seq else []
     shown = list(state.visible(1, state.last_seq))
     if "keep" in form:
         gone, kept = (shown[: -form["keep"]], shown[-form["keep"] :]) if form["keep"] else (shown, [])

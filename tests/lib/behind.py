@@ -65,7 +65,7 @@ class Behind:
                 {"ranges": [[last - 20, last - 15], [last - 12, last - 11]]},
                 {"start_seq": last, "end_seq": last},
                 {"start_seq": 1, "end_seq": last - before},
-                {},
+                {"keep": 0},
             ][number % 6]
             record = self.delete(channel, form)
             if record["delete_id"] is None:

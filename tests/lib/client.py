@@ -179,17 +179,11 @@ class Client:
         )
 
     def delete(self, node, channel, form, reason, clamp=True, dry_run=False):
-        """form: what to delete, as in the body of POST .../deletes, but with ranges as pairs; {} deletes the whole
-        channel."""
+        """form: what to delete, as in the body of POST .../deletes, but with ranges as pairs."""
         args = {"form": form, "reason": reason, "dry_run": dry_run, "clamp": clamp}
-        if form:
-            method, path = "POST", channel_path(channel) + "/deletes"
-            body = dict(form, reason=reason, clamp=clamp, dry_run=dry_run)
-            if "ranges" in form:
-                body["ranges"] = spans(*form["ranges"])
-        else:
-            method, body = "DELETE", None
-            path = channel_path(channel) + "?" + urlencode({"reason": reason, "dry_run": int(dry_run)})
+        body = dict(form, reason=reason, clamp=clamp, dry_run=dry_run)
+        if "ranges" in form:
+            body["ranges"] = spans(*form["ranges"])
 
         def fill(record, reply):
             record.update(
@@ -205,7 +199,7 @@ class Client:
                 pending_nodes=reply.get("pending_nodes"),
             )
 
-        return self.call(node, "delete", channel, args, method, path, body, fill)
+        return self.call(node, "delete", channel, args, "POST", channel_path(channel) + "/deletes", body, fill)
 
     def must_append(self, node, channel):
         """Stores exactly one message, whatever happens to the first attempts."""

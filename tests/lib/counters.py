@@ -93,7 +93,7 @@ def route_of(record):
     if record["op"] == "append":
         return "send_batch" if "atomic" in args else "send"
     if record["op"] == "delete":
-        return "delete" if args["form"] else "clear_channel"
+        return "delete"
     return "channel" if args.get("figures") else "read"
 
 

@@ -155,12 +155,12 @@ class Driver(threading.Thread):
         elif shape == 5:  # the end of the channel: later messages must not reuse these seqs
             form = dict(zip(("start_seq", "end_seq"), (max(1, last - 3), max(1, last))))
         elif shape == 6 and self.random.random() < 0.15:
-            form = {}
+            form = {"keep": 0}
         elif shape == 7:  # beyond the end: shortened or refused
             form = {"start_seq": max(1, last - 3), "end_seq": last + self.random.randint(1, 20)}
         else:
             form = dict(zip(("start_seq", "end_seq"), self.some_range(last)))
-        is_bounded = self.random.random() < 0.3 and bool(form)
+        is_bounded = self.random.random() < 0.3
         self.saw(
             channel,
             self.client.delete(
@@ -194,7 +194,7 @@ class Driver(threading.Thread):
         for _ in range(self.random.randint(1, 6)):
             self.saw(channel, self.client.append(self.node(), channel))
         self.read(channel)
-        self.saw(channel, self.client.delete(self.node(), channel, {}, self.reason()))
+        self.saw(channel, self.client.delete(self.node(), channel, {"keep": 0}, self.reason()))
         self.read(channel)
 
 

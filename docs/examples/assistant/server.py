@@ -93,7 +93,7 @@ def post_rename(request: Request, user: str) -> Reply:
     return json_reply({"title": conversation_of(request, user).rename(request.text())})
 
 
-def delete_conversation(request: Request, user: str) -> Reply:
+def post_delete(request: Request, user: str) -> Reply:
     conversation_of(request, user).delete()
     return json_reply({})
 
@@ -138,7 +138,7 @@ ROUTES: dict[str, Callable[[Request, str], Reply]] = {
     "POST stop": post_stop,  # /NAME
     "POST choose": post_choose,  # /NAME?turn=
     "POST rename": post_rename,  # /NAME, with the title as the body
-    "DELETE conversation": delete_conversation,  # /NAME
+    "POST delete": post_delete,  # /NAME. A proxy could repeat a DELETE, which would then take newer turns
     "GET account": get_account,
     "GET export": get_export,
     "DELETE account": delete_account,  # ?key=

@@ -282,8 +282,8 @@ static int check_data_dirs(struct drill *drill, bool is_after_deletes)
  * the request forms[form], checks that it has deleted 10 messages, and saves its id in drill->last_delete_id.
  *
  * The caller must use the forms in order, because the last three name no seqs and delete from what is left. "before"
- * deletes the messages older than seq 61 (51 to 60), "keep" all but the newest 10 (61 to 70), and the DELETE of the
- * channel the rest (71 to 80). */
+ * deletes the messages older than seq 61 (51 to 60), "keep" all but the newest 10 (61 to 70), and "keep":0
+ * the rest (71 to 80). */
 static int delete_with_form(struct drill *drill, unsigned form)
 {
     static const struct {
@@ -298,7 +298,7 @@ static int delete_with_form(struct drill *drill, unsigned form)
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"seqs\":[41,42,43,44,45,46,47,48,49,50]}"},
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"before\":%" PRIu64 "}"},
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"keep\":10}"},
-        {CLIENT_DELETE, "?erase=true", NULL}};
+        {CLIENT_POST, "/deletes", "{\"erase\":true,\"keep\":0}"}};
 
     char body[128] = "";
     json_t *reply = NULL;

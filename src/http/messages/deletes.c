@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that delete messages in one channel: by range, seqs, age or number to keep, or all of them. The server
+/* The routes that delete messages in one channel: by range, seqs, age or number to keep. The server
  * resolves the request against the channel's current state after a linearizable read, and writes explicit ranges to
  * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. A short delete of
  * given seqs needs no read (needs_preview).
@@ -23,6 +23,7 @@
 #include "http/request/delete_parts.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
+#include "http/request/route.h"
 #include "http/messages/etag.h"
 #include "text/times.h"
 #include "wire/command.h"
@@ -35,14 +36,12 @@ struct delete_state {
 };
 
 /* ---- parsing --------------------------------------------------------------------------------- */
-/* Reads the options of a delete from the query: operator, reason, dry_run, clamp and erase. */
+/* Reads the options of a delete from the query: operator, reason, dry_run and erase. */
 static enum err read_query_options(struct request *req, struct delete_state *state, struct why *why)
 {
     enum err err = query_texts(&req->query, delete_origin_given(&state->parts.origin), why);
     if (err == OK)
         err = query_bool(&req->query, "dry_run", &state->dry_run, why);
-    if (err == OK)
-        err = query_bool(&req->query, "clamp", &state->request.clamp, why);
     if (err == OK)
         err = query_bool(&req->query, "erase", &state->request.erase, why);
     return err;
@@ -329,7 +328,9 @@ static void reply_refusal(struct request *req, enum err err, struct why *why, co
     }
 
     if (err == ERR_END_BEYOND_LAST)
-        why_set(why, err, "a range ends above the last seq, which is %" PRIu64 ": to end it there, set 'clamp'",
+        why_set(why, err,
+                "a range ends above the last seq, which is %" PRIu64
+                ": to end it there, set 'clamp' in a POST to .../deletes",
                 last_seq);
     reply_problem_begin(req, err, why);
     if (err == ERR_END_BEYOND_LAST || err == ERR_SEQ_MISMATCH)
@@ -461,7 +462,7 @@ static bool needs_preview(const struct delete_state *state)
     if (state->request.erase)
         return true;
 
-    /* "Long" covers many seqs, and also every form that names no seqs (keep, before, all), whose ranges only the
+    /* "Long" covers many seqs, and also every form that names no seqs (keep, before), whose ranges only the
      * preview can find. */
     return delete_parts_is_long(&state->request) || state->dry_run || state->if_match.kind != ETAG_NONE;
 }
@@ -512,7 +513,7 @@ void delete_range_run(struct request *req)
     if (err == OK)
         err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &end_seq, &why);
     if (err == OK && (start_seq == 0 || end_seq == 0))
-        err = why_set(&why, ERR_BAD_PARAMETER, "'%s' is missing; to delete all messages, DELETE the channel",
+        err = why_set(&why, ERR_BAD_PARAMETER, "'%s' is missing" ROUTE_CLEAR_HINT,
                       start_seq == 0 ? "start_seq" : "end_seq");
     if (err == OK && start_seq > end_seq)
         err = reversed_range_error(start_seq, end_seq, &why);
@@ -537,14 +538,4 @@ void delete_run(struct request *req)
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);
     start_or_reject_delete(req, state, read_body(req, state, &why), &why);
-}
-
-/* Handles the DELETE of a channel, which deletes all its messages. */
-void clear_channel_run(struct request *req)
-{
-    struct why why = {.err = OK};
-    struct delete_state *state = new_state(req);
-    state->request.form = MSG_DELETE_ALL;
-    enum err err = read_query_options(req, state, &why);
-    start_or_reject_delete(req, state, err, &why);
 }

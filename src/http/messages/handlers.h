@@ -18,7 +18,7 @@ request_handler rules_run, rule_put_run, rule_delete_run;
 /* holds.c */
 request_handler holds_run, hold_put_run, hold_delete_run;
 /* deletes.c */
-request_handler delete_range_run, delete_one_run, delete_run, clear_channel_run;
+request_handler delete_range_run, delete_one_run, delete_run;
 /* edit.c */
 request_handler edit_run;
 /* delete_log.c */

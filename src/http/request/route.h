@@ -17,6 +17,9 @@ enum body_take {
 
 enum { ROUTE_OFFERS_MAX = 4 };
 
+/* Ends the error of a DELETE that names no seqs. */
+#define ROUTE_CLEAR_HINT "; to delete all messages of a channel, POST {\"keep\":0} to its .../deletes"
+
 struct route {
     const char *method; /* GET includes HEAD */
     const char *path;   /* "/v1/channels/{channel_type}/{channel_id}" */

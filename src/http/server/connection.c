@@ -8,6 +8,7 @@
  * the role `admin` or `metrics`. An idle connection waits for its next request. A daemon is one instance of the
  * library. The acceptor accepts new sockets, and gives each a place. */
 #include <errno.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -198,6 +199,16 @@ void connection_trim_lobbies(struct loop *loop)
             disconnect(connection);
         }
     }
+}
+
+bool connection_is_abandoned(const struct connection *connection)
+{
+    struct pollfd client = {.fd = connection->fd, .events = POLLRDHUP}; /* a reset is always reported */
+    int count;
+    do
+        count = poll(&client, 1, /* timeout */ 0);
+    while (count < 0 && errno == EINTR);
+    return count != 0;
 }
 
 /* Closes the connection of a waiting reader whose client has disconnected, and ends its wait. */

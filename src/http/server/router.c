@@ -22,6 +22,7 @@
 #define CHANNEL_HINT                                                                                                   \
     "; the path of a channel is /v1/channels/{channel_type}/{channel_id}, as in /v1/channels/2/room/messages"
 #define SLASH_HINT "; a '/' in an id must be sent as %2F"
+#define CUT_HINT "; a '#' or '?' in an id must be sent as %23 or %3F"
 
 /* Returns whether a segment of the path matches `part` (len bytes), the corresponding segment of a route's pattern.
  * A literal must be equal. "{name}" matches anything. "{name}suffix" matches non-empty text followed by suffix. For
@@ -252,7 +253,7 @@ void request_set_id(struct request *req)
 
 /* Returns a hint to append to the error for an unknown path or method, or "". The hints are for likely mistakes in
  * paths of the form /v1/NOUN/NAME... */
-static const char *route_hint(const struct path *path)
+static const char *route_hint(const char *method, const struct path *path)
 {
     if (path->count < 3 || !bytes_is_equal(path->segments[0], bytes_of_string("v1")))
         return "";
@@ -267,9 +268,11 @@ static const char *route_hint(const struct path *path)
      * probably tried to create a block there. If the path is longer, NAME probably has an unescaped '/'. */
     if (bytes_is_equal(noun, bytes_of_string("blocks")))
         return path->count == 3 ? "; a delete with \"block\":true blocks a user" : SLASH_HINT;
-    if (bytes_is_equal(noun, bytes_of_string("channels")))
-        return CHANNEL_HINT SLASH_HINT;
-    return "";
+    if (!bytes_is_equal(noun, bytes_of_string("channels")))
+        return "";
+
+    bool is_delete_of_channel = path->count == 4 && strcmp(method, "DELETE") == 0;
+    return is_delete_of_channel ? ROUTE_CLEAR_HINT CUT_HINT : CHANNEL_HINT SLASH_HINT;
 }
 
 enum err request_find_route(struct request *req, const char *method, struct why *why)
@@ -282,7 +285,7 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     /* The table has one route per path and method. Find any route with this path, and then the one for the method. */
     const struct route *path_route = routes_find_path(&req->path);
     if (path_route == NULL)
-        return why_set(why, ERR_NO_ROUTE, "unknown path%s", route_hint(&req->path));
+        return why_set(why, ERR_NO_ROUTE, "unknown path%s", route_hint(method, &req->path));
 
     struct exchange *ex = exchange_of(req);
     ex->is_head = strcmp(method, "HEAD") == 0;
@@ -293,7 +296,8 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     /* No route has this method. Both the error and the reply to OPTIONS list the path's methods in the header Allow. */
     ex->allow = routes_allowed_methods(path_route, &req->arena);
     if (strcmp(method, "OPTIONS") != 0)
-        return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow, route_hint(&req->path));
+        return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow,
+                       route_hint(method, &req->path));
 
     /* If the path names a channel, the reply to OPTIONS tells which node leads its slot, so parse the placeholders.
      * Ignore invalid values: if a browser's CORS preflight failed, the web page would not see why. The actual request

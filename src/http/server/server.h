@@ -185,6 +185,8 @@ MUST_USE enum err connection_leave_lobby(struct connection *connection, struct w
 void connection_trim_lobbies(struct loop *loop);
 /* Watches for a disconnect of the client, which then ends the wait. Call it when a reader begins to wait. */
 void connection_watch_client(struct connection *connection);
+/* Returns whether the client has closed the connection, or its sending half. Costs a system call. */
+bool connection_is_abandoned(const struct connection *connection);
 /* Closes connections that are past their deadline, and those whose waiting client has disconnected */
 void connection_close_late(struct loop *loop);
 

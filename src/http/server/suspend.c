@@ -44,9 +44,38 @@ static bool may_write(const struct request *req, const struct node_call *call)
     return strcmp(req->route->method, "GET") != 0;
 }
 
+/* Returns whether the request is about to begin a change, although its client has hung up. The client may have repeated
+ * the request at another node and gone on, so that this attempt would destroy what came later. A late send destroys
+ * nothing, and is not checked. */
+static bool is_abandoned_change(struct exchange *ex)
+{
+    const struct request *req = &ex->req;
+    if ((req->route->access & ROLE_WRITE) != 0 || ex->has_written)
+        return false;
+
+    for (uint32_t i = 0; i < req->calls_count; i++)
+        if (may_write(req, &req->calls[i]))
+            return connection_is_abandoned(connection_of(ex));
+    return false;
+}
+
+/* Drops the calls that the request has prepared. The refusal takes the place of its next handler. */
+static void refuse_abandoned(struct request *req)
+{
+    for (uint32_t i = 0; i < req->calls_count; i++)
+        blob_unref(req->calls[i].command);
+    req->calls_count = 0;
+    req->job[0] = '\0';
+    req->refusal = why_set(&req->refusal_why, ERR_BAD_REQUEST,
+                           "nothing was changed, because the client has closed its side of the connection");
+}
+
 /* Starts all calls of a request. The request returns to its loop when the last one has ended. */
 static void start_calls(struct exchange *ex)
 {
+    if (is_abandoned_change(ex))
+        refuse_abandoned(&ex->req);
+
     /* Count one call too many until the count_call_ended below, so that the request cannot return to its loop before
      * all its calls are started. */
     atomic_store(&ex->open_calls, ex->req.calls_count + 1);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Turns a delete request (given ranges, all messages, all but the newest N, or those before a time) into ranges of
+ * Turns a delete request (given ranges, all but the newest N, or those before a time) into ranges of
  * seqs, and counts the messages in them. Changes nothing. The leader proposes these ranges rather than the request,
  * so all replicas delete the same seqs. This file reads only the rows of deleted ranges. A delete by time also reads
  * a few messages, to find the last one before that time.
@@ -102,9 +102,6 @@ static enum err resolve_request(struct preview *preview, const struct msg_delete
         return resolve_keep(preview, request->keep, why);
     case MSG_DELETE_BEFORE:
         return resolve_before(preview, request->before_ms, why);
-    case MSG_DELETE_ALL:
-        return preview->view->last_seq == 0 ? OK
-                                            : add_range(preview, 1, preview->view->last_seq, /* clamp */ false, why);
     }
     return why_set(why, ERR_BAD_PARAMETER, "unknown form of delete: %d", (int)request->form);
 }
@@ -206,8 +203,6 @@ static struct delete_demand demand_of(const struct msg_delete_request *request, 
     case MSG_DELETE_RANGES:
         /* The ranges ascend, so the last one has the highest seq. */
         last_seq = request->ranges_count == 0 ? 0 : MIN(last_seq, request->ranges[request->ranges_count - 1].end);
-        break;
-    case MSG_DELETE_ALL:
         break;
     }
     return (struct delete_demand){.last_seq = last_seq};

@@ -36,8 +36,7 @@ def run(context):
     expect(send(node, 0) == 507, "sends are not refused with 507")
     free_bytes = disk.free_bytes()
     for channel in range(CHANNELS):
-        status, _, body = node.get(f"/v1/channels/2/big{channel}", method="DELETE")
-        expect(status == 200, f"a delete gives {status}: {body}")
+        node.ask("POST", f"/v1/channels/2/big{channel}/deletes", {"keep": 0}, expect=200)
     began = time.monotonic()
     wait_until(lambda: send(node, 0) == 201, 60, "sends work again after all messages were deleted")
     context.note(

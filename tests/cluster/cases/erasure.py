@@ -22,7 +22,7 @@ MARK = os.urandom(16)
 LAST = PER_CHANNEL
 FORMS = [
     ("DELETE", f"/messages?start_seq=1&end_seq={LAST}", None),
-    ("DELETE", "?", None),
+    ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST + 1, "clamp": True}),
     ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}),
     ("POST", "/deletes", {"ranges": [{"start_seq": 1, "end_seq": 9}, {"start_seq": 10, "end_seq": LAST}]}),
     ("POST", "/deletes", {"seqs": list(range(1, LAST + 1))}),

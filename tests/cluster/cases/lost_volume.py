@@ -74,7 +74,7 @@ def run(context):
     load.stop()
     first.stop()  # its id is stored
     wait_id(first.start(), 5)
-    client.must_delete(first, (2, "kept"), {})
+    client.must_delete(first, (2, "kept"), {"keep": 0})
     cluster.settle()
     context.read_all(cluster)
     context.judge(context.stop_and_dump(cluster, "stop"))

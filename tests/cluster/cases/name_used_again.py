@@ -21,7 +21,7 @@ def one_round(context, cluster, behind, full):
     load.stop()
     context.loads.remove(load)
     for channel in behind.channels:
-        record = behind.delete(channel, {})
+        record = behind.delete(channel, {"keep": 0})
         seqs = {s for start, end in record["ranges"] for s in range(start, end + 1)}
         behind.gone[channel] = (record["log_index"], seqs)
         again = behind.client.append(behind.staying[1], channel)

@@ -67,7 +67,7 @@ def run(context):
     send(node, "b", bob)  # and deletes it, so the job for bob deletes nothing
     ask(node, "DELETE", "/v1/channels/2/b/messages?start_seq=1&end_seq=1", None, 200)
     send(node, "dora@eve", "dora")
-    ask(node, "DELETE", "/v1/channels/2/dora@eve", None, 200)
+    ask(node, "POST", "/v1/channels/2/dora@eve/deletes", {"keep": 0}, 200)
     erase(node, "pardoned", block=True)
     limit(node, "lifted", 5)
     limit(node, "z-changed", 5)
@@ -76,7 +76,7 @@ def run(context):
     send(node, "a", "lost")
     sent = {channel: send_many(node, channel, RETRIES) for channel in ("late", "forgotten")}
     parts = ask(node, "POST", "/v1/channels/2/late/deletes", {"seqs": list(range(1, 4001, 2))}, 200)[1]["delete_id"]
-    ask(node, "DELETE", "/v1/channels/2/late", None, 200)
+    ask(node, "POST", "/v1/channels/2/late/deletes", {"keep": 0}, 200)
     forget(node, {"channel_type": 2, "channel_id": "forgotten"})
     job = erase(node, ann)
     erase(node, bob)

@@ -67,7 +67,7 @@ def check_slots_without_source(context, backup):
     check(0 < len(served(node, "GET", "/v1/channels?limit=1000")["channels"]) < len(NAMES), "no slot is lost")
     for name in NAMES:
         served(node, "POST", f"/v1/channels/2/{name}/messages", {"payload": "new"})
-        served(node, "DELETE", f"/v1/channels/2/{name}", status=423)
+        served(node, "POST", f"/v1/channels/2/{name}/deletes", {"keep": 0}, status=423)
     node.stop()
 
 

@@ -67,14 +67,14 @@ def ask_again(node):
     expect(again[0] and not any(again[1:]), f"the repetitions of a request have the records {again}")
 
     # Each way to delete leaves its trace, also in a forgotten channel.
-    equal(served(node, "DELETE", "/v1/channels/2/acme-api")["delete_id"], None)
+    equal(served(node, "POST", "/v1/channels/2/acme-api/deletes", {"keep": 0})["delete_id"], None)
     ctl(node, "delete", "2/acme-tool", "--all", "--yes")
     served(node, "DELETE", "/v1/channels/2/acme-short/messages/2", status=422)
     wukong = {"channel_id": "acme-wukong", "channel_type": 2, "start_msg_seq": 1, "end_msg_seq": 3}
     served(node, "POST", "/messages/deleteRange", wukong)
 
     # A dry run asks for nothing.
-    served(node, "DELETE", "/v1/channels/2/acme-quiet?dry_run=1")
+    served(node, "POST", "/v1/channels/2/acme-quiet/deletes", {"keep": 0, "dry_run": True})
     ctl(node, "delete", "2/acme-quiet", "--all", "--dry-run")
     return again[0]
 
@@ -89,7 +89,7 @@ def run(context):
     # The mistakes, between two erasures.
     run_job(node, from_uid="carl", erase=True)
     for room in CLEARED:
-        served(node, "DELETE", f"/v1/channels/2/{room}?reason=script")
+        served(node, "POST", f"/v1/channels/2/{room}/deletes", {"keep": 0, "reason": "script"})
     erasure = run_job(node, from_uid="ann", erase=True)
     mistake = run_job(node, channel_prefix="acme-", forget_channels=True)
     send(node, "acme-busy", "dora")

@@ -37,6 +37,9 @@ class Client(Connection):
     def delete(self, target, headers=None, expect=None):
         return self.ask("DELETE", target, headers=headers, expect=expect)
 
+    def clear(self, channel, headers=None, expect=200):
+        return self.post(f"{path_of(channel)}/deletes", {"keep": 0}, headers, expect)
+
     def send(self, channel, payload="hi", expect=201, **more):
         return self.post(f"{path_of(channel)}/messages", {"payload": payload, **more}, expect=expect).json
 

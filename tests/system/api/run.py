@@ -20,6 +20,7 @@ MODULES = [
     "test_read",
     "test_batch",
     "test_deletes",
+    "test_destructive",
     "test_certificate",
     "test_users",
     "test_selectors",

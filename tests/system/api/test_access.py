@@ -126,7 +126,7 @@ def test_operator_of_deletes(_daemon):
             {"start_seq": 1, "end_seq": 1, "operator": "somebody", "reason": "because"},
             expect=200,
         )
-        it.ask("app", "DELETE", "/v1/channels/2/room-1", expect=403)
+        it.ask("app", "POST", "/v1/channels/2/room-1/deletes", {"keep": 0}, expect=403)
         it.ask("ops", "POST", "/v1/admin/delete-log:collect", {}, expect=200)
         listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes", expect=200).json["deletes"]
         equal([row["operator"] for row in listed], ["part"])
@@ -136,7 +136,7 @@ def test_operator_of_deletes(_daemon):
             "audit",
             "operator=part method=POST path=/v1/channels/2/room-1/deletes status=200 result=ok request_id="
             + done.headers["x-request-id"],
-            "operator=app method=DELETE path=/v1/channels/2/room-1 status=403 result=forbidden request_id=",
+            "operator=app method=POST path=/v1/channels/2/room-1/deletes status=403 result=forbidden request_id=",
             "operator=ops method=POST path=/v1/admin/delete-log:collect status=200 result=ok request_id=",
         )
         log = it.daemon.log_text()
@@ -149,7 +149,7 @@ def test_limited_tokens_learn_nothing_of_other_channels(_daemon):
         it.tokens["all"] = make_token("all", "write,delete", it.file)
         it.daemon.reload("reloaded the tokens")
         it.ask("all", "POST", "/v1/channels/2/other/messages", {"payload": ""}, expect=201)
-        there = it.ask("all", "DELETE", "/v1/channels/2/other", expect=200).json["delete_id"]
+        there = it.ask("all", "POST", "/v1/channels/2/other/deletes", {"keep": 0}, expect=200).json["delete_id"]
         missing = there + "0"
         it.ask("all", "GET", f"/v1/deletes/{there}", expect=200)
         replies = []
@@ -182,12 +182,14 @@ def test_traces(_daemon):
             ]
         ):
             reply = Client(it.daemon).delete(
-                "/v1/channels/2/room-1", {**headers, "traceparent": value, "X-Request-Id": f"r-{number}"}, expect=200
+                "/v1/channels/2/room-1/retention",
+                {**headers, "traceparent": value, "X-Request-Id": f"r-{number}"},
+                expect=200,
             )
             equal(reply.headers["x-request-id"], f"r-{number}")
             check("traceresponse" not in reply.headers, reply.headers)
         twice = (
-            f"DELETE /v1/channels/2/room-1 HTTP/1.1\r\nHost: x\r\nX-Request-Id: r-8\r\n"
+            f"DELETE /v1/channels/2/room-1/retention HTTP/1.1\r\nHost: x\r\nX-Request-Id: r-8\r\n"
             f"Authorization: {headers['Authorization']}\r\nTraceParent: {good}\r\n"
             f"TRACEPARENT: {good}\r\n\r\n"
         )

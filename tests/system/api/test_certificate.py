@@ -185,7 +185,11 @@ def test_the_certificate_of_a_delete_needs_only_its_slot(_daemon):
         deletes = []
         for number in range(20):
             client.send((2, f"alone-{number}"))
-            deletes.append(client.delete(f"/v1/channels/2/alone-{number}?erase=true", expect=200).json["delete_id"])
+            deletes.append(
+                client.post(f"/v1/channels/2/alone-{number}/deletes", {"keep": 0, "erase": True}, expect=200).json[
+                    "delete_id"
+                ]
+            )
         delete = next(one for one in deletes if holder(one.split("-")[0]) != holder(0))
         wait_until(
             lambda: client.get(f"/v1/deletes/{delete}/certificate?wait=5s").status == 200, 180, "the delete is purged"

@@ -183,7 +183,9 @@ def test_a_job_without_names_concerns_the_consumers_of_its_token(_daemon):
         def forget(channel, **selector):
             """Returns the paths of a delete in the channel, and of the job that has then forgotten it."""
             it.ask("app", "POST", f"/v1/channels/2/{channel}/messages", {"payload": "hi"}, expect=201)
-            gone = it.ask("part", "DELETE", f"/v1/channels/2/{channel}", expect=200).json["delete_id"]
+            gone = it.ask("part", "POST", f"/v1/channels/2/{channel}/deletes", {"keep": 0}, expect=200).json[
+                "delete_id"
+            ]
             job = it.ask(
                 "part",
                 "POST",
@@ -279,7 +281,9 @@ def test_a_job_waits_only_for_consumers_that_can_have_its_messages(_daemon):
         create("rooms", filters["rooms"])
 
         send()
-        gone = it.ask("all", "DELETE", "/v1/channels/2/room-7?erase=1", expect=200).json["delete_id"]
+        gone = it.ask("all", "POST", "/v1/channels/2/room-7/deletes", {"keep": 0, "erase": True}, expect=200).json[
+            "delete_id"
+        ]
         cases = {
             erase("two", channel_id="room-7", from_uid="ann"): {"rooms"},  # it finds no message
             erase("all", channel_id="room-7", forget_channels=True): {"rooms"},
@@ -374,7 +378,7 @@ def test_tokens_and_consumers(_daemon):
 
         # The token does not see `all`, but is not told that everyone has confirmed.
         it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi"}, expect=201)
-        gone = it.ask("part", "DELETE", "/v1/channels/2/room-1", expect=200).json["delete_id"]
+        gone = it.ask("part", "POST", "/v1/channels/2/room-1/deletes", {"keep": 0}, expect=200).json["delete_id"]
         cursor = follow(it.daemon, "mine", "channel_type=2&channel_prefix=room-1", it.tokens["part"])
         it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
         equal(states(it.ask("part", "GET", f"/v1/deletes/{gone}", expect=200).json), ({"mine": "confirmed"}, False))

@@ -94,10 +94,10 @@ def test_many_ranges(daemon):
     equal((len(records), answer["delete_id"]), (3, answer["delete_ids"][-1]))
     equal(sum((record["ranges"] for record in records), []), answer["ranges"])
     equal({record["reason"] for record in records}, {"many"})
-    all_of_it = client.delete(path, expect=200).json
+    all_of_it = client.clear(channel).json
     equal(
         (all_of_it["deleted_count"], all_of_it["already_deleted_count"], all_of_it["ranges"]),
-        (2500, 2500, spans([1, 5000])),
+        (2500, 2499, spans([2, 5000])),
     )
     equal(client.page(channel)["messages"], [])
 
@@ -204,7 +204,7 @@ def test_nothing_to_delete(daemon):
         "/v1/channels/2/delete-empty/deletes", {"start_seq": 1, "end_seq": 5, "clamp": True}, expect=200
     ).json
     equal((empty["delete_id"], empty["deleted_count"]), (None, 0))
-    empty = client.delete("/v1/channels/2/delete-empty", expect=200).json
+    empty = client.post("/v1/channels/2/delete-empty/deletes", {"keep": 0}, expect=200).json
     equal((empty["delete_id"], empty["deleted_count"]), (None, 0))
     after = client.get(path, expect=200)
     equal(after.headers["etag"], before.headers["etag"], "the channel has changed")
@@ -233,7 +233,8 @@ def test_clamp(daemon):
     client.delete(f"{path}/messages?start_seq=9&end_seq=11", expect=422)
     client.post("/v1/channels/2/delete-empty/deletes", {"start_seq": 1, "end_seq": 1}, expect=422)
     equal(len(client.page(channel)["messages"]), 10)
-    answer = client.delete(f"{path}/messages?start_seq=9&end_seq=99&clamp=1", expect=200).json
+    client.delete(f"{path}/messages?start_seq=9&end_seq=99&clamp=1", expect=400)
+    answer = client.post(f"{path}/deletes", {"start_seq": 9, "end_seq": 99, "clamp": True}, expect=200).json
     equal((answer["start_seq"], answer["end_seq"], answer["deleted_count"]), (9, 10, 2))
 
 
@@ -252,7 +253,7 @@ def test_dry_run_returns_the_same(daemon):
 def test_whole_channel(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-channel")
-    answer = client.delete(path, expect=200).json
+    answer = client.clear(channel).json
     equal((answer["deleted_count"], answer["first_seq"], answer["last_seq"]), (20, 0, 20))
     state = client.get(path, expect=200).json
     equal((state["message_count"], state["deleted_count"], state["last_seq"], state["first_seq"]), (0, 20, 20, 0))
@@ -332,7 +333,7 @@ def test_erase(_daemon):
             "body": lambda path: client.post(
                 f"{path}/deletes", {"start_seq": 1, "end_seq": 3, "erase": True}, expect=200
             ),
-            "channel": lambda path: client.delete(f"{path}?erase=true", expect=200),
+            "channel": lambda path: client.post(f"{path}/deletes", {"keep": 0, "erase": True}, expect=200),
         }
         for name, delete in forms.items():
             path = f"/v1/channels/2/erase-{name}"
@@ -384,7 +385,7 @@ def test_if_match(daemon):
     channel, path = filled(client, "delete-if-match")
     tag = client.get(path, expect=200).headers["etag"]
     client.send(channel)
-    client.delete(path, {"If-Match": tag}, expect=412)
+    client.post(f"{path}/deletes", {"keep": 0}, {"If-Match": tag}, expect=412)
     client.post(f"{path}/deletes", {"keep": 1}, {"If-Match": tag}, expect=412)
     tag = client.get(path, expect=200).headers["etag"]
     client.post(f"{path}/deletes", {"keep": 1}, {"If-Match": tag}, expect=200)
@@ -484,6 +485,8 @@ def test_metrics_of_unpurged_deletes(_daemon):
         client.delete("/v1/channels/2/unpurged-a/messages?start_seq=4&end_seq=4", expect=200)
         expect(deletes=4, messages=5)
         for name in ("unpurged-a", "unpurged-b"):
-            gone = client.delete(f"/v1/channels/2/{name}?erase=1", expect=200).json["delete_id"]
+            gone = client.post(f"/v1/channels/2/{name}/deletes", {"keep": 0, "erase": True}, expect=200).json[
+                "delete_id"
+            ]
             client.get(f"/v1/deletes/{gone}?wait_for=purged&wait=40s", expect=200)
         equal(expect(deletes=0, messages=0, bytes=0), 0)

@@ -221,7 +221,7 @@ def test_active_alarm(_daemon):
         check("storage.soft_free_bytes" in alarms[0]["detail"], alarms)
         equal(client.ask("POST", "/v1/alarms/1-nospace:clear", expect=409).json["code"], "conflict")
         equal(client.post("/v1/channels/1/full/messages", {"payload": "hi"}, expect=507).json["code"], "disk_full")
-        client.delete("/v1/channels/1/full", expect=200)
+        client.post("/v1/channels/1/full/deletes", {"keep": 0}, expect=200)
         metrics = client.get("/metrics").body.decode()
         check('lethe_alarms{kind="nospace"} 1\n' in metrics)
         check('lethe_http_errors_total{error="disk_full"} 1\n' in metrics)

@@ -50,10 +50,10 @@ def test_set_list_and_lift(daemon):
     hold(client, "another", channel_type=71)
     client.delete("/v1/retention/beside", expect=200)
     equal(lift(client)["name"], "case")
-    equal(client.delete(path_of((71, "kept")), expect=423).json["hold"], "another")
+    equal(client.clear((71, "kept"), expect=423).json["hold"], "another")
     lift(client, "another")
     lift(client, "another", expect=404)
-    equal(client.delete(path_of((71, "kept")), expect=200).json["deleted_count"], 3)
+    equal(client.clear((71, "kept")).json["deleted_count"], 3)
 
 
 def test_bad_requests(daemon):
@@ -93,10 +93,11 @@ def test_every_delete_is_refused(_daemon):
         before = client.get(path + "/messages:export", expect=200).body
         hold(client)
         for query in "", "&dry_run=true", "&erase=true":
-            for target in "/messages/1?reason=r", "/messages?start_seq=1&end_seq=1400", "?reason=r":
+            for target in "/messages/1?reason=r", "/messages?start_seq=1&end_seq=1400":
                 equal(client.delete(path + target + query, expect=423).json["code"], "held")
             for body in (
                 {"seqs": [1, 9999]},
+                {"keep": 0},
                 {"keep": 1},
                 {"before": "-1ms"},
                 {"ranges": [{"start_seq": 1, "end_seq": 2}]},
@@ -266,7 +267,7 @@ def test_only_admin_learns_why(_daemon):
             it.ask(caller, "DELETE", HOLDS + "/secret?reason=no", expect=403)
             it.ask(caller, "GET", HOLDS, expect=403)
         replies = [
-            it.ask("part", "DELETE", path, expect=423),
+            it.ask("part", "POST", path + "/deletes", {"keep": 0}, expect=423),
             it.ask("part", "DELETE", path + "/messages/1", expect=423),
             it.ask("part", "GET", path, expect=200),
             it.ask("part", "GET", "/v1/retention", expect=200),
@@ -274,7 +275,7 @@ def test_only_admin_learns_why(_daemon):
         ]
         check(not any(b"secret" in reply.body for reply in replies), [reply.body for reply in replies])
         equal(replies[2].json["held"], True)
-        equal(it.ask("both", "DELETE", path, expect=423).json["hold"], "secret")
+        equal(it.ask("both", "POST", path + "/deletes", {"keep": 0}, expect=423).json["hold"], "secret")
         equal(it.ask("ops", "DELETE", HOLDS + "/secret?reason=all%20over", expect=200).json["operator"], "ops")
         for line in (
             f'operator=ops method=PUT path={HOLDS}/secret channel_prefix=room- reason="secret suit" status=200',

@@ -41,7 +41,7 @@ def test_a_reply_for_a_channel_names_its_leader(daemon):
         client.ask("GET", f"{channel}/messages", expect=200),
         client.ask("DELETE", f"{channel}/messages/1", expect=200),
         client.ask("GET", f"{channel}/messages/1", expect=410),
-        client.ask("DELETE", channel, expect=200),
+        client.ask("POST", f"{channel}/deletes", {"keep": 0}, expect=200),
         client.ask("OPTIONS", channel, expect=204),
     ):
         equal(reply.headers.get("lethe-leader"), reply.headers["lethe-node"], reply)
@@ -194,7 +194,7 @@ def test_versions_of_http(daemon):
         check(status == 0 or 400 <= status < 600, junk, status)
 
 
-SMUGGLED = b"DELETE /v1/channels/2/smuggled HTTP/1.1\r\nHost: localhost\r\n\r\n"
+SMUGGLED = b"DELETE /v1/channels/2/smuggled/messages/1 HTTP/1.1\r\nHost: localhost\r\n\r\n"
 GET = b"GET /livez HTTP/1.1\r\nHost: a\r\n"
 POST = b"POST /v1/channels/2/smuggled/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/octet-stream\r\n"
 CHUNKED = POST.replace(b"smuggled", b"chunks") + b"Transfer-Encoding: chunked\r\n\r\n"

@@ -291,7 +291,7 @@ def test_dry_run_and_blocked_users(_daemon):
 def test_a_number_can_return_after_a_delete(daemon):
     first = line_of("twice", "a", timestamp=OLD, client_msg_no="1")
     load(daemon, text_of([first]))
-    Client(daemon).delete(path_of((2, "twice")), expect=200)
+    Client(daemon).clear((2, "twice"))
     equal(load(daemon, text_of([first | {"message_seq": 2}]), expect=1)[0], {"deleted": 1})
     equal(load(daemon, text_of([first | {"message_seq": 2, "timestamp": OLD + 1}]))[0], {"stored": 1})
 
@@ -320,7 +320,7 @@ def test_repeated_import_revives_nothing(daemon):
     equal([one["payload"] for one in client.page(channel)["messages"]], ["new", "same"])
     later = line_of("again", "same", timestamp=OLD, message_seq=2, version=2, edited_at=OLD)
     equal(load(daemon, text_of([later]), expect=1)[0], {"failed": 1})
-    client.delete(path_of(channel), expect=200)
+    client.clear(channel)
     equal(load(daemon, lines, expect=1)[0], {"duplicates": 1, "deleted": 4})
     job = client.post("/v1/messages:delete", {"channel_id": "again", "forget_channels": True}, expect=202).json
     wait_job(client, "/v1/jobs/" + job["id"])

@@ -34,7 +34,7 @@ def test_recent_channels(daemon):
     client.post("/v1/messages:batch", {"messages": items + [{**items[0], "channel_id": "anna"}]}, expect=200)
     empty = set(list(times)[::7])
     for channel in empty:
-        client.delete(path_of(channel), expect=200)
+        client.clear(channel)
     for order, wanted in ("name", sorted(times)), ("recent", sorted(times, key=lambda one: (-times[one], one))):
         for include in True, False:
             got, cursor = [], ""
@@ -78,7 +78,7 @@ def test_first_messages(daemon):
 
     edit(names[1], "renamed")
     client.delete(f"{path_of((4, names[2]))}/messages/1", expect=200)
-    client.delete(path_of((4, names[3])), expect=200)
+    client.clear((4, names[3]))
     wanted |= {names[2]: f"turn {names[2]}", names[3]: None}
     equal(pages("include_first_message=true"), [list(wanted.items())])
     equal(pages("include_first_message=false"), [[(name, None) for name in names]])
@@ -89,7 +89,7 @@ def test_first_messages(daemon):
         check(sorted(sum(found, [])) == list(wanted.items()), "each channel once, with its message")
         check(all(sum(len(text or "") for _, text in page) < 1300000 for page in found), "a page is too large")
     for name in names[10:15]:
-        client.delete(path_of((4, name)), expect=200)
+        client.clear((4, name))
 
 
 def test_pages_among_many_empty_channels(_daemon):

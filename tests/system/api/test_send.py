@@ -213,7 +213,7 @@ def test_if_match(daemon):
     for method, target, body in (
         ("POST", f"{new}/messages", {"payload": ""}),
         ("POST", f"{new}/deletes", {"keep": 0}),
-        ("DELETE", new, None),
+        ("DELETE", f"{new}/messages?start_seq=1&end_seq=1", None),
     ):
         client.ask(method, target, body, {**JSON, "If-Match": "*"}, 412)
     equal(client.get(new, expect=200).json["last_seq"], 0)
@@ -235,10 +235,10 @@ def test_late_answers(daemon):
         client.fill(channel, 2)
         client.delete(f"{path_of(channel)}/messages/2", expect=200)
         client.post(target, body("a"), star, stored)
-        client.delete(path_of(channel), expect=200)
+        client.clear(channel)
         client.post(target, body("a"), star, 200)
         equal(client.post(target, body("b"), star, 412).json["code"], "channel_empty")
-        equal(client.delete(path_of(channel), star, 412).json["code"], "channel_empty")
+        equal(client.clear(channel, star, 412).json["code"], "channel_empty")
         equal(seqs(client.page(channel)), [])
     check("atomic=1" in client.post(target.split("?")[0], body("c"), star, 400).json["detail"])
 

@@ -372,7 +372,7 @@ def test_a_job_expires_as_a_whole(_daemon):
         client.send(room)
         job = wait_job(client, begin(client, "ann", erase=True))
         equal(job["state"], "done")
-        client.delete("/v1/channels/2/room", expect=200)
+        client.post("/v1/channels/2/room/deletes", {"keep": 0}, expect=200)
 
         def is_gone():
             client.post("/v1/admin/delete-log:collect", {}, expect=200)

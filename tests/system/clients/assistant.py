@@ -221,7 +221,7 @@ def test_double_clicks_begin_one_answer(site):
     site.say("3", END)
     page.shows("one", "1", "two", "3")
     equal((len(page.turns), site.model.calls.qsize()), (5, 0))
-    user.ask("DELETE", "/conversation/talk")
+    user.ask("POST", "/delete/talk")
     user.ask("POST", "/ask/talk?key=a", "one", expect=409)
     equal(user.ask("GET", "/titles").json, [], "a late repetition has revived the conversation")
 
@@ -377,7 +377,7 @@ def test_a_legal_hold(site):
         user.ask("POST", f"/ask/{name}", "two")
         site.say("2", END)
         page.shows("one", "1[stopped]", "two", "2")
-    user.ask("DELETE", "/conversation/held", expect=423)
+    user.ask("POST", "/delete/held", expect=423)
     report = user.erase()
     check(report["state"] == "held" and report["deleted"] == 4 and report["held"] >= 4, report)
     user.ask("GET", user.proof, expect=423)
@@ -394,18 +394,18 @@ def test_a_hold_of_one_channel_of_a_conversation(site):
     user.ask("POST", "/ask/talk", "two")
     call = site.say("2")
     page.grows_to("2")
-    user.ask("DELETE", "/conversation/talk", expect=423)
+    user.ask("POST", "/delete/talk", expect=423)
     call.put(END)
     page.shows("one", "1", "two", "2")
 
     wait_until(lambda: not site.node.ask("GET", user.path(3)).json["message_count"], PATIENCE, "an empty draft")
     site.node.ask("DELETE", f"/v1/admin/holds/{user.id}-2?reason=over", expect=200)
     user.hold(channel_type=3)
-    user.ask("DELETE", "/conversation/talk")
+    user.ask("POST", "/delete/talk")
     equal(user.titles(), [])
 
     user.talk()
-    user.ask("DELETE", "/conversation/talk", expect=423)
+    user.ask("POST", "/delete/talk", expect=423)
     equal(user.titles(), ["one"])
 
 
@@ -435,7 +435,7 @@ def test_a_new_conversation_inherits_no_answer(site):
     user.ask("POST", "/ask/talk", "old", port=port)
     call = site.say("secret")
     Page(user).grows_to("secret")
-    user.ask("DELETE", "/conversation/talk")
+    user.ask("POST", "/delete/talk")
     user.talk()
 
     call.put(END)
@@ -521,7 +521,7 @@ def test_a_conversation_that_is_empty_already_is_deleted_too(site):
     deletes = f"/v1/channels/2/{user.id}%2Ftalk/deletes"
     site.node.ask("POST", deletes, {"keep": 0}, expect=200)
 
-    user.ask("DELETE", "/conversation/talk")
+    user.ask("POST", "/delete/talk")
     records = site.node.ask("GET", f"{deletes}?include_automatic=true", expect=200).json["deletes"]
     equal([record["deleted_count"] > 0 for record in records], [True, False])
 
@@ -781,7 +781,9 @@ def test_in_a_browser(site):
         counts("#titles a", 20)
         click("#more")
         counts("#titles a", 26)
-        site.node.ask("DELETE", f"/v1/channels/2/{owner}%2Fc24", expect=200)  # as from another device
+        site.node.ask(
+            "POST", f"/v1/channels/2/{owner}%2Fc24/deletes", {"keep": 0}, expect=200
+        )  # as from another device
         browser.run("document.onvisibilitychange()")
         counts("#titles a", 25)
         browser.resize(390, 760)

@@ -13,7 +13,6 @@ OPERATOR_TAGS = {"health", "cluster", "admin", "wukongim"}  # but an application
 OTHER_FORMS = {
     "deleteMessage": "delete",
     "deleteMessageRange": "delete_range",
-    "clearChannel": "clear",
     "exportMessages": "export",
     "tailMessages": "tail",
     "followChanges": "feed",

@@ -386,7 +386,7 @@ def test_a_hold_on_a_copied_room_keeps_the_orphans_of_its_old_name(node):
     bucket = Bucket(node)
     name = bucket.orphan("team")
     bucket.copy(name, "restored")
-    node.ask("DELETE", f"/v1/channels/{bucket.prefix}restored", expect=200)
+    node.ask("POST", f"/v1/channels/{bucket.prefix}restored/deletes", {"keep": 0}, expect=200)
 
     hold = {"channel_id": bucket.prefix[2:] + "restored", "reason": "a case"}
     node.ask("PUT", "/v1/admin/holds/copy", hold, expect=200)

@@ -146,7 +146,7 @@ def live_through_trouble(commands_of):
         (first,), full_at = schedule.fulls(), described()["last_full_backup"]["ended_at"]
         send("morning")
         schedule.run(schedule.differential, 0, 10)
-        mistake = node.ask("DELETE", ROOM, expect=200).json["delete_id"]
+        mistake = node.ask("POST", ROOM + "/deletes", {"keep": 0}, expect=200).json["delete_id"]
         for hour in (10.5, 11, 11.5):
             schedule.run(schedule.differential, 0, hour)
 

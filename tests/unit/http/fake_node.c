@@ -767,9 +767,7 @@ static enum err resolve(struct fake_channel *channel, const struct msg_delete_re
         }
         return OK;
     }
-    if (request->form == MSG_DELETE_ALL)
-        end = last;
-    else if (request->form == MSG_DELETE_KEEP)
+    if (request->form == MSG_DELETE_KEEP)
         end = last > request->keep ? last - request->keep : 0;
     else
         while (end < last && channel->messages[end].message.timestamp_ms < request->before_ms)

@@ -211,14 +211,14 @@ START_TEST(roles_are_limited_to_channels)
         {"POST", "/v1/channels/2/room-1/messages", "{\"payload\":\"\"}", true},
         {"GET", "/v1/channels/2/room-1", NULL, true},
         {"GET", "/v1/channels/2/room%2D1", NULL, true},
-        {"DELETE", "/v1/channels/2/room-1", NULL, true},
+        {"DELETE", "/v1/channels/2/room-1/retention", NULL, true},
         {"GET", "/v1/channels/3/x/messages", NULL, true},
         {"POST", "/v1/channels/3/x/messages", "{\"payload\":\"\"}", false},
         {"GET", "/v1/channels/2/room", NULL, false},
         {"GET", "/v1/channels/2/Room-1", NULL, false},
         {"GET", "/v1/channels/1/room-1", NULL, false},
         {"GET", "/v1/channels/2/x/messages", NULL, false},
-        {"DELETE", "/v1/channels/2/x", NULL, false},
+        {"DELETE", "/v1/channels/2/x/retention", NULL, false},
         {"GET", "/v1/channels?channel_prefix=room-", NULL, false},
         {"GET", "/v1/deletes?channel_type=2&channel_id=room-1", NULL, true},
         {"GET", "/v1/deletes?channel_type=2&channel_id=x", NULL, false},
@@ -268,7 +268,7 @@ START_TEST(tokens_are_reloaded)
     ck_assert_int_eq(ask_as("read", "GET", "/v1/channels/2/a", NULL), 200);
     ck_assert_int_eq(http_reload_tokens(http, &why), OK);
     ck_assert_int_eq(ask_as("read", "GET", "/v1/channels/2/a", NULL), 403);
-    ck_assert_int_eq(ask_as("delete", "DELETE", "/v1/channels/2/a", NULL), 401);
+    ck_assert_int_eq(ask_as("delete", "DELETE", "/v1/channels/2/a/retention", NULL), 401);
     ck_assert_int_eq(ask_as("new", "GET", "/v1/channels/2/a", NULL), 200);
     /* An invalid file changes nothing, and the error names its line. */
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string("new read\n"), 0600, NULL), OK);
@@ -310,7 +310,7 @@ START_TEST(denied_requests_are_logged)
     ck_assert_int_eq(ask_as("admin", "GET", "/v1/jobs", NULL), 200);
     ck_assert_int_eq(ask_as("read", "GET", "/v1/admin/config", NULL), 403);
     ck_assert_int_eq(ask("GET", "/v1/admin/config", NULL, NULL), 401);
-    ck_assert_int_eq(ask_as("write", "DELETE", "/v1/channels/2/c", NULL), 403);
+    ck_assert_int_eq(ask_as("write", "DELETE", "/v1/channels/2/c/retention", NULL), 403);
     ck_assert_int_eq(ask_as("admin", "POST", "/v1/admin/log:compact", "{}"), 200);
     ck_assert_int_eq(ask("GET", "/livez", NULL, NULL), 200);
     log_set_fd(2);
@@ -320,7 +320,7 @@ START_TEST(denied_requests_are_logged)
     fclose(log);
     static const char *const wanted[] = {"operator=read method=GET path=/v1/admin/config status=403 ",
                                          "operator=- method=GET path=/v1/admin/config status=401 ",
-                                         "operator=write method=DELETE path=/v1/channels/2/c status=403 ",
+                                         "operator=write method=DELETE path=/v1/channels/2/c/retention status=403 ",
                                          "operator=admin method=POST path=/v1/admin/log:compact status=200 "};
     for (size_t i = 0; i < ARRAY_LEN(wanted); i++)
         ck_assert_msg(strstr(text, wanted[i]) != NULL, "%s is not in\n%s", wanted[i], text);

@@ -121,7 +121,7 @@ START_TEST(all_reading_routes)
         {"DELETE", MESSAGES "?start_seq=4&end_seq=99&dry_run=true", NULL, NULL}, /* after the last message */
         {"POST", CHANNEL "/deletes", JSON, "{\"keep\":2,\"dry_run\":true}"},
         {"POST", CHANNEL "/deletes", JSON, "{\"before\":0,\"dry_run\":true}"},
-        {"DELETE", CHANNEL "?dry_run=true", NULL, NULL},
+        {"POST", CHANNEL "/deletes", JSON, "{\"keep\":0,\"dry_run\":true}"},
         {"DELETE", MESSAGES "?start_seq=4&end_seq=5", "If-Match: \"9-9\"\r\n", NULL},
         {"POST", "/channel/messagesync", JSON,
          "{\"channel_id\":\"room\",\"channel_type\":2,\"pull_mode\":1,\"limit\":3}"},

@@ -111,7 +111,7 @@ START_TEST(delete_of_unknown_outcome_names_its_ranges)
     start();
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
     fake_node_fail(node, NODE_CALL_COMMAND, ERR_OUTCOME_UNKNOWN, 0);
-    ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", NULL, NULL), 504);
+    ck_assert_int_eq(post("/v1/channels/2/room/deletes", "{\"keep\":0}"), 504);
     ck_assert(client_has(&client, "\"ranges\":[{\"start_seq\":1,\"end_seq\":1}]"));
     stop();
 }
@@ -185,7 +185,7 @@ START_TEST(most_deletes_are_short)
     ck_assert(!delete_parts_is_long(&request));
     request.ranges = wide;
     ck_assert(delete_parts_is_long(&request));
-    request.form = MSG_DELETE_ALL;
+    request.form = MSG_DELETE_KEEP;
     request.ranges_count = 0;
     ck_assert(delete_parts_is_long(&request));
 }
@@ -263,8 +263,8 @@ START_TEST(checks_conditions)
     ck_assert_int_eq(ask("GET", "/v1/channels/2/room", "If-None-Match: \"1-0\"\r\n", NULL), 304);
     ck_assert_int_eq(ask("POST", MESSAGES, JSON "If-Match: \"0-0\"\r\n", "{\"payload\":\"\"}"), 412);
     ck_assert_int_eq(ask("POST", MESSAGES, JSON "If-Match: \"1-0\"\r\n", "{\"payload\":\"\"}"), 201);
-    ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", "If-Match: \"1-0\"\r\n", NULL), 412);
-    ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", "If-Match: \"2-0\"\r\n", NULL), 200);
+    ck_assert_int_eq(ask("POST", "/v1/channels/2/room/deletes", JSON "If-Match: \"1-0\"\r\n", "{\"keep\":0}"), 412);
+    ck_assert_int_eq(ask("POST", "/v1/channels/2/room/deletes", JSON "If-Match: \"2-0\"\r\n", "{\"keep\":0}"), 200);
     ck_assert_int_eq(ask("POST", MESSAGES ":batch", JSON "If-Match: \"2-1\"\r\n", "{\"messages\":[]}"), 400);
     ck_assert_int_eq(ask("GET", MESSAGES "?min_index=99", NULL, NULL), 503);
     stop();
@@ -277,7 +277,7 @@ START_TEST(delete_status_waits_for_replicas)
     start();
     fake_node_set_follower(node, 1);
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
-    ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", NULL, NULL), 200);
+    ck_assert_int_eq(post("/v1/channels/2/room/deletes", "{\"keep\":0}"), 200);
     ck_assert(client_has(&client, "\"applied_nodes\":[1],\"pending_nodes\":[2]"));
     char id[64] = "", target[128];
     ck_assert_int_eq(sscanf(client.body, "{\"delete_id\":\"%63[^\"]", id), 1);
@@ -599,7 +599,7 @@ START_TEST(raw_nul_in_the_target)
     client_close(&client);
     client_open(&client, http_address(http));
     ck_assert_int_eq(ask("GET", MESSAGES "/1", NULL, NULL), 200);
-    ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room%00x", NULL, NULL), 400);
+    ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room%00x/messages/1", NULL, NULL), 400);
     ck_assert_int_eq(ask("GET", MESSAGES "/1", NULL, NULL), 200);
     ck_assert_uint_eq(fake_node_commands(node), 1);
     stop();

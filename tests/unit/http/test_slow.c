@@ -340,7 +340,7 @@ START_TEST(long_work)
     work_beside("POST", "/channel/messagesync", large);
     work_beside("GET", "/v1/channels/1/a/messages?limit=1000", "");
     work_beside("POST", "/v1/messages:export", "{\"from_uid\":\"u\"}");
-    work_beside("DELETE", "/v1/channels/1/a", "");
+    work_beside("POST", "/v1/channels/1/a/deletes", "{\"keep\":0}");
     stop();
 }
 END_TEST
@@ -438,7 +438,7 @@ START_TEST(requests_do_not_wait_for_ever_behind_reads_that_hang)
     ck_assert_uint_eq(fake_node_watched() & all, all);
     ck_assert_int_eq(ask_late("GET", "/v1/channels/1/a/messages?limit=1"), 503);
     ck_assert_int_eq(ask_late("GET", "/metrics"), 503);
-    ck_assert_int_eq(ask_late("DELETE", "/v1/channels/1/a"), 503);
+    ck_assert_int_eq(ask_late("DELETE", "/v1/channels/1/a/messages/1?erase=1"), 503);
     ck_assert_uint_eq(fake_node_commands(node), 0);
     fake_node_set_slow(node, true);
     ck_assert_int_eq(ask_once("GET", "/metrics", NULL, NULL), 200);
@@ -449,9 +449,13 @@ START_TEST(requests_do_not_wait_for_ever_behind_reads_that_hang)
 }
 END_TEST
 
+#define CLEAR(channel)                                                                                                 \
+    "POST /v1/channels/" channel "/deletes HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"                  \
+    "Content-Length: 10\r\n\r\n{\"keep\":0}"
+
 START_TEST(a_request_that_has_written_is_not_refused)
 {
-    static const char request[] = "DELETE /v1/channels/1/b HTTP/1.1\r\nHost: x\r\n\r\n";
+    static const char request[] = CLEAR("1/b");
     struct client clients[HTTP_READ_THREADS], writer;
     unit_clock_stop();
     start(3600000, 100);
@@ -573,7 +577,7 @@ END_TEST
 /* A client disconnects while its request is worked on. */
 START_TEST(client_leaves_long_work)
 {
-    static const char request[] = "DELETE /v1/channels/1/a HTTP/1.1\r\nHost: x\r\n\r\n";
+    static const char request[] = CLEAR("1/a");
     struct client client;
     start(30000, 100);
     fake_node_hold(node, true);
@@ -583,6 +587,29 @@ START_TEST(client_leaves_long_work)
     client_close(&client);
     fake_node_hold(node, false);
     ck_assert_int_eq(ask_once("GET", "/livez", NULL, NULL), 200);
+    stop();
+}
+END_TEST
+
+/* The client hangs up while its delete reads the channel. It closes only its sending half, to see the request end. */
+START_TEST(an_abandoned_delete_does_not_begin)
+{
+    static const char request[] = CLEAR("1/a");
+    struct client client;
+    start(30000, 100);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: application/octet-stream\r\n", "x"),
+                     201);
+    fake_node_hold(node, true);
+    client_open(&client, http_address(http));
+    client_send(&client, request, sizeof(request) - 1);
+    wait_for_held(1);
+
+    ck_assert_int_eq(shutdown(client.fd, SHUT_WR), 0);
+    fake_node_hold(node, false);
+
+    ck_assert_int_ge(recv(client.fd, &(char){0}, 1, 0), 0);
+    ck_assert_uint_eq(fake_node_commands(node), 1); /* the send */
+    client_close(&client);
     stop();
 }
 END_TEST
@@ -669,5 +696,6 @@ Suite *suite_slow(void)
                       a_slot_without_counts_has_one_applied_index, pending_deletes_are_left_out_while_they_are_unknown,
                       pending_deletes_of_one_node_do_not_hide_those_of_another,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, client_leaves_long_work,
+                      a_waiting_tail_leaves_its_loop_to_read_the_disk, an_abandoned_delete_does_not_begin,
                       slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512, busy_1024);
 }

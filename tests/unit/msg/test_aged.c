@@ -96,7 +96,7 @@ static void ask_everything(uint64_t deleted_seq)
         ERR_SEQ_DELETED);
     ask("a deleted message", (struct msg_query){MSG_QUERY_MESSAGE, room, .number = DELETED}, ERR_SEQ_DELETED);
     ask("seqs", (struct msg_query){MSG_QUERY_SEQS, room, .seqs = (uint64_t[]){1, DELETED}, .seqs_count = 2}, OK);
-    ask_preview("a delete of all", (struct msg_delete_request){.form = MSG_DELETE_ALL});
+    ask_preview("a delete of all", (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 0});
     ask_preview("a delete that keeps some", (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 5});
     ask_preview("a delete by time", (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = INT64_MAX});
     struct msg_reader reader = {.channel = room, .read_seq = 1};

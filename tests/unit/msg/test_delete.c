@@ -300,7 +300,7 @@ START_TEST(previews_resolve_every_form)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
-    struct msg_delete_request request = {.form = MSG_DELETE_ALL};
+    struct msg_delete_request request = {.form = MSG_DELETE_KEEP, .keep = 0, .erase = true};
     ck_assert(!preview(&rig, request).logged);
     for (uint32_t i = 1; i <= 10; i++) {
         rig.time_ms = 1000 * i;
@@ -441,7 +441,7 @@ START_TEST(skipped_seqs_are_not_deleted_messages)
     ck_assert_uint_eq(found.skipped[0].end, 105);
     ck_assert_uint_eq(found.skipped[1].start, 107);
 
-    const struct msg_delete_request all = {.channel = room, .form = MSG_DELETE_ALL};
+    const struct msg_delete_request all = {.channel = room, .form = MSG_DELETE_KEEP, .keep = 0, .erase = true};
     struct msg_delete_result preview;
     ck_assert_ok(msg_preview_delete(rig.msg, &all, &rig.arena, &preview, NULL, why));
     ck_assert_uint_eq(preview.deleted_count, 4);

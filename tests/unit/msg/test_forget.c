@@ -123,7 +123,7 @@ END_TEST
 static uint64_t unsealed_seq(struct rig *rig)
 {
     struct msg_delete_result preview;
-    const struct msg_delete_request request = {.channel = channel_of(name), .form = MSG_DELETE_ALL};
+    const struct msg_delete_request request = {.channel = channel_of(name), .form = MSG_DELETE_KEEP, .keep = 0};
     rig_flush(rig);
     ck_assert_ok(msg_preview_delete(rig->msg, &request, &rig->arena, &preview, NULL, why));
     return preview.demand.last_seq;

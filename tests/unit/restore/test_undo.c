@@ -270,8 +270,6 @@ static enum stance stance_of(const struct msg_delete_request *asked, const struc
     bool is_in_front = count_later(after, message->seq) == after->messages_count;
     enum stance otherwise = asked->erase && is_in_front && asked->form != MSG_DELETE_RANGES ? MAY_ASK : IGNORES;
     switch ((enum msg_delete_form)asked->form) {
-    case MSG_DELETE_ALL:
-        return ASKS;
     case MSG_DELETE_RANGES:
         for (uint32_t i = 0; i < asked->ranges_count; i++) {
             if (asked->ranges[i].start <= message->seq && message->seq <= asked->ranges[i].end)
@@ -325,7 +323,7 @@ static void draw_delete(struct run *run, uint32_t c)
         {.form = MSG_DELETE_RANGES, .ranges = ranges, .ranges_count = 2},
         {.form = MSG_DELETE_KEEP, .keep = below(run, 8)},
         {.form = MSG_DELETE_BEFORE, .before_ms = message->timestamp_ms + below(run, 2)},
-        {.form = MSG_DELETE_ALL},
+        {.form = MSG_DELETE_KEEP, .keep = 0},
     };
     struct msg_delete_request asked = forms[below(run, ARRAY_LEN(forms))];
     asked.erase = one_in(run, 8);

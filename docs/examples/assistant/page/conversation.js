@@ -179,7 +179,7 @@ $("rename").onclick = action(async () => {
 
 $("remove").onclick = action(async () => {
   if (!(await confirmIn($("remove-dialog")))) return;
-  await call("DELETE", pathOf("conversation"));
+  await call("POST", pathOf("delete"));
   location.hash = "";
   await sidebar.refresh();
 });
