@@ -3209,6 +3209,7 @@ components:
       - base64
     NewMessage:
       type: object
+      description: An optional member that is null counts as absent. So it does in any item of a batch.
       properties:
         payload:
           description: >-

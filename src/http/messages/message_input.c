@@ -68,7 +68,7 @@ static enum err check_text(struct request *req, struct message_input *item, cons
 static enum err read_text_member(struct request *req, struct message_input *item, const struct jvalue *object,
                                  const char *name, size_t max, struct bytes *ret)
 {
-    const struct jvalue *value = jvalue_find(object, name);
+    const struct jvalue *value = json_fields_find(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_STRING)
@@ -82,7 +82,7 @@ static enum err read_client_msg_no(struct request *req, struct message_input *it
 {
     struct bytes *text = &item->message.client_msg_no;
     enum err err = read_text_member(req, item, object, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, text);
-    if (err == OK && text->len == 0 && jvalue_find(object, "client_msg_no") != NULL)
+    if (err == OK && text->len == 0 && json_fields_find(object, "client_msg_no") != NULL)
         return fail_must_be(req, item, "client_msg_no", "a string of 1 to 128 bytes");
     return err;
 }
@@ -135,7 +135,7 @@ static enum err read_payload(struct request *req, struct message_input *item, co
         return fail_item(req, item, ERR_BAD_PARAMETER, "'%s' is missing", "payload", /* number */ 0, /* limit */ 0);
 
     uint8_t *encoding = &item->message.payload_encoding;
-    enum err err = read_encoding(req, item, jvalue_find(object, "payload_encoding"), payload, encoding);
+    enum err err = read_encoding(req, item, json_fields_find(object, "payload_encoding"), payload, encoding);
     if (err != OK)
         return err;
 
@@ -152,7 +152,7 @@ static enum err read_payload(struct request *req, struct message_input *item, co
  * seq. */
 static enum err read_expected_last_seq(struct request *req, struct message_input *item, const struct jvalue *object)
 {
-    const struct jvalue *value = jvalue_find(object, "expected_last_seq");
+    const struct jvalue *value = json_fields_find(object, "expected_last_seq");
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < 0)
@@ -181,8 +181,8 @@ static enum err parse_ttl(struct request *req, struct message_input *item, struc
  * shard that stores it. */
 static enum err read_channel(struct request *req, struct message_input *item, const struct jvalue *object)
 {
-    const struct jvalue *type = jvalue_find(object, "channel_type");
-    const struct jvalue *id = jvalue_find(object, "channel_id");
+    const struct jvalue *type = json_fields_find(object, "channel_type");
+    const struct jvalue *id = json_fields_find(object, "channel_id");
     bool is_integer = type != NULL && type->kind == JVALUE_NUMBER && type->is_integer;
     if (!is_integer || type->integer < 0 || type->integer > UINT8_MAX)
         return fail_must_be(req, item, "channel_type", "a whole number from 0 to 255");
@@ -216,7 +216,7 @@ static enum err parse_time(const char *name, struct bytes text, uint64_t *ret_ms
 /* Reads an optional member with milliseconds since 1970. */
 static enum err read_time_member(const struct jvalue *object, const char *name, uint64_t *ret_ms, struct why *why)
 {
-    const struct jvalue *value = jvalue_find(object, name);
+    const struct jvalue *value = json_fields_find(object, name);
     return value == NULL ? OK : parse_time(name, value->raw, ret_ms, why);
 }
 
@@ -265,7 +265,7 @@ static enum err read_edit_and_expiry(struct request *req, struct message_input *
 static enum err read_import_position(struct request *req, const struct jvalue *object, struct import_position *ret,
                                      struct why *why)
 {
-    const struct jvalue *value = jvalue_find(object, "import_position");
+    const struct jvalue *value = json_fields_find(object, "import_position");
     bool has_time = false;
     if (value == NULL)
         return OK;
@@ -319,7 +319,8 @@ static enum err read_hole(struct request *req, struct message_input *item, const
 
     /* Refuse members that make sense only for a message, such as a payload. */
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
-        if (member != hole && !words_has("channel_type channel_id timestamp import_position", member->key))
+        if (member != hole && member->kind != JVALUE_NULL &&
+            !words_has("channel_type channel_id timestamp import_position", member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
                            (int)member->key.len, (const char *)member->key.data);
 
@@ -381,9 +382,9 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
         return err;
 
     /* An item of an import may be a hole instead of a message. */
-    const struct jvalue *hole = jvalue_find(value, "deleted_range");
+    const struct jvalue *hole = json_fields_find(value, "deleted_range");
     if (hole == NULL)
-        hole = jvalue_find(value, "skipped_range");
+        hole = json_fields_find(value, "skipped_range");
     if (hole != NULL)
         return read_hole(req, item, value, hole, &why) == OK ? OK : fail_with_why(req, item, &why);
 
@@ -395,7 +396,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
 
     if (err == OK)
         err = read_expected_last_seq(req, item, value);
-    const struct jvalue *ttl = jvalue_find(value, "ttl");
+    const struct jvalue *ttl = json_fields_find(value, "ttl");
     if (err == OK && ttl != NULL) /* a JSON number is parsed from its raw text */
         err = parse_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
     return err == OK ? read_import_members(req, item, value) : err;

@@ -53,8 +53,7 @@ enum err json_fields_parse(struct request *req, const struct jvalue **ret_object
     return json_fields_check(req, body, req->route->members, why);
 }
 
-/* Returns the member with this name, or NULL if it is absent or null. object may be NULL. */
-static const struct jvalue *find_member(const struct jvalue *object, const char *name)
+const struct jvalue *json_fields_find(const struct jvalue *object, const char *name)
 {
     const struct jvalue *value = object == NULL ? NULL : jvalue_find(object, name);
     return value != NULL && value->kind == JVALUE_NULL ? NULL : value; /* null counts as absent (route->takes_null) */
@@ -63,7 +62,7 @@ static const struct jvalue *find_member(const struct jvalue *object, const char 
 enum err json_fields_number(const struct jvalue *object, const char *name, uint64_t min, uint64_t max, uint64_t *ret,
                             bool *ret_has, struct why *why)
 {
-    const struct jvalue *value = find_member(object, name);
+    const struct jvalue *value = json_fields_find(object, name);
     if (value == NULL)
         return OK;
 
@@ -90,7 +89,7 @@ enum err json_fields_channel_type(const struct jvalue *object, struct type_filte
 
 enum err json_fields_text(const struct jvalue *object, const char *name, char *ret, size_t size, struct why *why)
 {
-    const struct jvalue *value = find_member(object, name);
+    const struct jvalue *value = json_fields_find(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_STRING || value->string.len >= size || utf8_has_control(value->string))
@@ -105,7 +104,7 @@ enum err json_fields_text(const struct jvalue *object, const char *name, char *r
 
 enum err json_fields_bool(const struct jvalue *object, const char *name, bool *ret, struct why *why)
 {
-    const struct jvalue *value = find_member(object, name);
+    const struct jvalue *value = json_fields_find(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_TRUE && value->kind != JVALUE_FALSE)
@@ -116,7 +115,7 @@ enum err json_fields_bool(const struct jvalue *object, const char *name, bool *r
 
 enum err json_fields_name(const struct jvalue *object, const char *name, struct bytes *ret, struct why *why)
 {
-    const struct jvalue *value = find_member(object, name);
+    const struct jvalue *value = json_fields_find(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_STRING || value->string.len == 0 || utf8_has_control(value->string))
@@ -129,7 +128,7 @@ enum err json_fields_name(const struct jvalue *object, const char *name, struct 
 enum err json_fields_string(const struct jvalue *object, const char *name, size_t max, struct bytes *ret,
                             struct why *why)
 {
-    const struct jvalue *value = find_member(object, name);
+    const struct jvalue *value = json_fields_find(object, name);
     if (value == NULL)
         return OK;
 

@@ -38,5 +38,7 @@ MUST_USE enum err json_fields_string(const struct jvalue *object, const char *na
 /* Calls json_fields_string for each field of `ret`, a struct of strings whose names and maximum sizes are in a table
  * (struct fields). object must not be NULL. Errors: as json_fields_string */
 MUST_USE enum err json_fields_texts(const struct jvalue *object, struct fields ret, struct why *why);
+/* Returns the member with this name, or NULL if it is absent or null. object may be NULL. */
+const struct jvalue *json_fields_find(const struct jvalue *object, const char *name);
 
 #endif

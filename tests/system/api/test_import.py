@@ -67,7 +67,7 @@ def test_original_time(daemon):
     client.post(f"{path}/messages?timestamp={OLD + 5}", b"raw", {"Content-Type": "application/octet-stream"}, 201)
     refused = client.send(channel, timestamp=OLD + 4, expect=422)
     check(refused["code"] == "timestamp_too_early" and str(OLD + 5) in refused["detail"], refused)
-    for wrong in (0, -1, OLD // 1000, OLD * 1000, OLD + 0.5, "2016-04-07", None):
+    for wrong in (0, -1, OLD // 1000, OLD * 1000, OLD + 0.5, "2016-04-07", False):
         client.send(channel, timestamp=wrong, expect=400)
     falling = {"messages": [{"payload": "a", "timestamp": OLD + 7}, {"payload": "b", "timestamp": OLD + 6}]}
     equal(client.post(f"{path}/messages:batch?atomic=1", falling, expect=422).json["index"], 1)

@@ -110,7 +110,7 @@ def test_old_messages_are_deleted(daemon):
 def test_a_message_has_a_ttl(daemon):
     client, channel = Client(daemon), (6, "ttl")
     path = path_of(channel) + "/messages"
-    for ttl in (0, -1, 1.5, "0s", "1500ms", "soon", "", 2**32, True, None, [1]):
+    for ttl in (0, -1, 1.5, "0s", "1500ms", "soon", "", 2**32, True, False, [1]):
         check("'ttl'" in client.post(path, {"payload": "x", "ttl": ttl}, expect=400).json["detail"], ttl)
     client.post(path + "?ttl=0", "x", {"Content-Type": "application/octet-stream"}, expect=400)
     for more in ({"ttl": "7d"}, {"ttl": 1}, {}, {"ttl": 2**32 - 1}):

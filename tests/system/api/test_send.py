@@ -324,13 +324,30 @@ def test_channel_names(daemon):
         equal(client.send((kind, "a"))["message_seq"], 1)
 
 
+def test_an_optional_member_of_a_send_may_be_null(daemon):
+    client, path = Client(daemon), "/v1/channels/2/unset/messages"
+    of_send = dict.fromkeys("payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl".split())
+    of_import = "message_seq import_position version edited_at expires_at deleted_range skipped_range"
+    of_batch = of_send | dict.fromkeys(of_import.split())
+    hole = {"payload": None, "deleted_range": {"start_seq": 3, "end_seq": 3}}
+    with_channel = {"payload": "a", "channel_type": 2, "channel_id": "unset"}
+
+    client.post(path, of_send | {"payload": "a"}, expect=201)
+    client.post(path + ":batch", {"messages": [of_batch | {"payload": "a"}]}, expect=200)
+    client.post(path + ":batch", {"messages": [of_batch | hole]}, expect=200)
+    client.post("/v1/messages:batch", {"messages": [of_batch | with_channel]}, expect=200)
+
+    stored = client.page((2, "unset"))["messages"]
+    equal([one["message_seq"] for one in stored], [1, 2, 4])
+    equal({(one["from_uid"], one["payload_encoding"], one.get("expires_at")) for one in stored}, {("", "utf8", None)})
+    client.post(path + ":batch", {"messages": None}, expect=400)
+    client.post(path, {"payload": "a", "unknown": None}, expect=400)
+
+
 def test_null(daemon):
-    """No member may be null: a client with an unset variable would ask for more than it means. Only a JSON payload can
-    be null."""
+    """Elsewhere, a client with an unset variable would ask for more than it means."""
     client = Client(daemon)
     for path, body, name in [
-        ("/v1/channels/2/null/messages", {"payload": ""}, "client_msg_no"),
-        ("/v1/channels/2/null/messages", {"payload": ""}, "expected_last_seq"),
         ("/v1/channels/2/null/deletes", {"start_seq": 1, "end_seq": 1}, "seqs"),
         ("/v1/admin/delete-log:collect", {}, "slot"),
         ("/v1/admin/checks", {}, "slot"),
