@@ -1027,7 +1027,7 @@ paths:
         Starts a job that deletes the messages that a selector matches. Nodes that are down delete them when they
         return.
       description: >-
-        The job covers the messages that were stored before the request. After an error with status 503 or
+        The job covers the messages that were stored before the request. After an error with status
         504, repeat the request: the job may have begun in some slots, and deletes there. With the same `salt`, the repetition
         completes that job. Otherwise the first job stays in the list of open jobs as `failed`, until you cancel it.
         While 1,000 jobs are deleting, the reply is 503 with `Retry-After`. The limit is lower with more than 64 slots, and for

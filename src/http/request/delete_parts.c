@@ -55,6 +55,7 @@ static void part_done(struct request *req)
     /* In the delete log, the records of one delete form a chain: each has the log index of the previous one. If this
      * part has written a record, remember its index for the next part. */
     if (req->call.err == OK && result->deleted.logged) {
+        req->is_partly_applied = true;
         add_log_index(req, parts, result->log_index);
         parts->origin.previous_index = result->log_index;
     }

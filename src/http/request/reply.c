@@ -222,6 +222,13 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
 {
     assert(err != OK);
 
+    /* A refusal would promise that nothing was applied. */
+    struct why unfinished;
+    if (req->is_partly_applied && err_kind(err) == ERR_KIND_REFUSED) {
+        err = why_set(&unfinished, ERR_OUTCOME_UNKNOWN, "%s", reply_detail(err, why));
+        why = &unfinished;
+    }
+
     /* The client gets only a general text for an internal error, so the cause must go into the log. */
     if (err_kind(err) == ERR_KIND_BROKEN)
         log_every(/* ms */ 100, LOG_LEVEL_ERROR, "http", "internal error in a request",

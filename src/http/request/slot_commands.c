@@ -82,6 +82,7 @@ static void group_done(struct request *req)
          * into call->err = ERR_BUSY. */
         bool is_applied = slot_commands_fail_if_busy(call) == OK;
         if (is_applied) {
+            req->is_partly_applied = true;
             node_call_free_result(call);
             continue;
         }
@@ -162,6 +163,7 @@ void slot_commands_send(struct request *req, const struct command *command, uint
     *state = (struct slot_commands){
         .command = command, .caller_state = req->state, .next_slot = first_slot, .on_done = next};
     state->slots_count = node_slot_count(http_node(req->http));
+    req->is_partly_applied |= first_slot > 0;
 
     enum err err = reserve_group_memory(req, command, &state->group_size, &why);
     if (err != OK) {

@@ -125,7 +125,7 @@ START_TEST(deletes_in_parts)
     for (int i = 0; i < 8; i++)
         ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
     fake_node_cut_deletes(node, 2);
-    ck_assert_int_eq(post("/v1/channels/2/room/deletes", body), 503);
+    ck_assert_int_eq(post("/v1/channels/2/room/deletes", body), 504);
     ck_assert(client_has(&client, "\"ranges\":[{\"start_seq\":5,\"end_seq\":5},{\"start_seq\":7,\"end_seq\":7}]"));
     ck_assert(client_has(&client, "a part of the messages is deleted"));
     fake_node_fail(node, NODE_CALL_COMMAND, OK, 0);

@@ -265,6 +265,20 @@ START_TEST(slots_without_a_leader)
 END_TEST
 
 /* Continues the export after every line. Each reply has the lines that follow, and the same totals. */
+START_TEST(the_retry_of_a_job_that_has_begun_gets_no_503)
+{
+    const char *salt = ",\"salt\":\"00112233445566778899aabbccddeeff\"";
+    start();
+    fake_node_fail_slot(node, 7, ERR_NO_LEADER);
+    ck_assert_int_eq(ask_ann("delete", salt), 504);
+
+    fake_node_fail(node, NODE_CALL_COMMAND, ERR_NO_LEADER, 0);
+    ck_assert_int_eq(ask_ann("delete", salt), 504);
+    ck_assert(client_has(&client, "\"code\":\"outcome_unknown\""));
+    stop();
+}
+END_TEST
+
 START_TEST(exports_can_be_resumed)
 {
     char cursor[160] = "", target[256];
@@ -301,9 +315,9 @@ END_TEST
 
 Suite *suite_users(void)
 {
-    return UNIT_SUITE("users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
-                      the_commands_of_a_job_count_as_memory_of_its_request,
-                      a_scan_of_the_slots_is_refused_when_it_outgrows_the_limit, a_job_that_waits_names_the_nodes,
-                      a_job_that_is_done_does_not_run_again, slots_without_a_leader, exports_can_be_resumed,
-                      a_running_job_has_no_certificate);
+    return UNIT_SUITE(
+        "users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
+        the_commands_of_a_job_count_as_memory_of_its_request, a_scan_of_the_slots_is_refused_when_it_outgrows_the_limit,
+        a_job_that_waits_names_the_nodes, a_job_that_is_done_does_not_run_again, slots_without_a_leader,
+        the_retry_of_a_job_that_has_begun_gets_no_503, exports_can_be_resumed, a_running_job_has_no_certificate);
 }

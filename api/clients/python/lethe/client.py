@@ -564,7 +564,7 @@ class AsyncClient:
 
     async def unblock(self, from_uid: str) -> None:
         path = f"/v1/blocks/{segment('from_uid', from_uid)}"
-        await self._net.write(Request("DELETE", path, expect="blocked"), Write(is_partial=True))
+        await self._net.write(Request("DELETE", path, expect="blocked"))
 
     # Retention
 

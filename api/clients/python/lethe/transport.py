@@ -104,7 +104,6 @@ class Write:
     retry_key: str | None = None
     is_repeatable: bool = True
     is_harmless_late: bool = False  # an attempt changes nothing if it is applied after its retry and later writes
-    is_partial: bool = False  # a 503 can come after a part was applied
     final_statuses: tuple[int, ...] = ()  # these refusals show that no earlier attempt was applied either
 
 
@@ -136,7 +135,7 @@ class Attempts:
 
     def note(self, failure: Failed) -> None:
         if self.write:
-            self.is_unknown |= failure.is_unknown or (self.write.is_partial and failure.problem["status"] >= 500)
+            self.is_unknown |= failure.is_unknown
 
     async def failed(self, failure: Failed) -> None:
         """Pauses before the next attempt, or raises the error of the call."""
@@ -329,8 +328,7 @@ def problem_in(response: httpx.Response, body: bytes) -> Problem | None:
 def failure_of(response: httpx.Response, body: bytes, attempts: Attempts) -> Failed | LetheError:
     status = response.status_code
     if problem := problem_in(response, body):
-        is_partial = status >= 500 and "ranges" in problem  # a part was deleted
-        is_unknown = status in MAYBE_APPLIED or is_partial
+        is_unknown = status in MAYBE_APPLIED
     else:  # a proxy can fail after it has forwarded the request, with any status from 500 on
         problem = problem_of("http_error", f"HTTP status {status}", status)
         is_unknown = status in MAYBE_APPLIED or status >= 500

@@ -139,7 +139,7 @@ async def start_job(net: Transport, body: Members) -> StartedJob:
     """The salt is new for each call. With an old one, the server would return the old job and delete nothing."""
     salt = new_key()
     request = Request("POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id")
-    job = await net.write(request, Write(is_partial=True))
+    job = await net.write(request)
     return {"job_id": job["id"], "salt": salt}
 
 

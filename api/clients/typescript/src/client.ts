@@ -431,7 +431,7 @@ export class Client {
   async unblock(fromUid: string, options: CallOptions = {}): Promise<void> {
     only(options, []);
     const path = `/v1/blocks/${segment("fromUid", fromUid)}`;
-    await this.net().write({ method: "DELETE", path, expect: "blocked", signal: options.signal }, { isPartial: true });
+    await this.net().write({ method: "DELETE", path, expect: "blocked", signal: options.signal });
   }
 
   // Retention

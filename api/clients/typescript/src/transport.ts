@@ -50,8 +50,6 @@ export interface Write {
   isUnrepeatable?: boolean;
   /** An attempt changes nothing if it is applied after its retry and later writes. */
   isHarmlessLate?: boolean;
-  /** A 503 can come after a part was applied. */
-  isPartial?: boolean;
   /** These refusals show that no earlier attempt was applied either. */
   finalStatuses?: number[];
 }
@@ -100,9 +98,8 @@ function problemIn(headers: Headers, text: string): Problem | undefined {
 function failureOf({ status, headers }: Response, text: string): LetheError | Failed {
   const ours = problemIn(headers, text);
   const problem = ours ?? problemOf("http_error", `HTTP status ${status}`, status);
-  // A proxy can fail after it has forwarded the request. A node gives `ranges` if a part was deleted.
-  const mayHaveBegun = !ours || "ranges" in ours;
-  const isUnknown = MAYBE_APPLIED.includes(status) || (status >= 500 && mayHaveBegun);
+  // A proxy can fail after it has forwarded the request.
+  const isUnknown = MAYBE_APPLIED.includes(status) || (status >= 500 && !ours);
   if (status >= 400 && !isUnknown && !NOT_APPLIED.includes(status)) return errorOf(problem);
   if (status === 507) return new Failed(problem, isUnknown, Infinity); // a full disk is not worth waiting for
   return new Failed(problem, isUnknown, 1000 * Number(headers.get("Retry-After")) || 0);
@@ -204,8 +201,7 @@ export class Attempts {
 
   /** Throws if the caller has aborted the attempt, which is no failure of the node. */
   note(failure: Failed): void {
-    const { write } = this;
-    if (write) this.isUnknown ||= failure.isUnknown || (!!write.isPartial && failure.problem.status >= 500);
+    if (this.write) this.isUnknown ||= failure.isUnknown;
     this.checkSignal();
   }
 

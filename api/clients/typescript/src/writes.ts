@@ -192,7 +192,7 @@ export async function startJob(
   const selector = selectorMembers(users, options);
   const body = { ...selector, erase, block, forget_channels: forgetChannels, reason, operator, salt };
   const call: Call = { method: "POST", path: "/v1/messages:delete", body, expect: "id", signal };
-  const job = await net.write(call, { isPartial: true });
+  const job = await net.write(call);
   return { job_id: job.id, salt: salt ?? job.salt };
 }
 
