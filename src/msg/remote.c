@@ -193,6 +193,7 @@ static void jobs_query_fields(struct codec *codec, struct msg_jobs_query *query)
     CODEC_ARRAY(codec, query->consumers, query->consumers_count, CONSUMERS_MAX, consumer_progress_fields);
     codec_block(codec, &query->operator_name, DELETE_TEXT_MAX_BYTES);
     CODEC_NUMBERS(codec, &query->below.major, &query->below.minor);
+    codec_bool(codec, &query->skips_damaged);
 }
 
 /* Writes or reads a query of any kind. Returns false if the kind is not known. The kinds share some members, such as
@@ -423,6 +424,7 @@ static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->log_index, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages,
                   &job->last_index, &job->ended_index, &job->changed_index, &job->held_messages);
+    codec_bool(codec, &job->is_damaged);
 }
 
 /* The time of the oldest delete that one consumer has not confirmed. */
@@ -543,6 +545,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
     case MSG_QUERY_DELETE_JOBS:
         CODEC_ARRAY(codec, answer->delete_jobs.items, answer->delete_jobs.count, UINT32_MAX, delete_job_fields);
         codec_bool(codec, &answer->delete_jobs.more);
+        codec_bool(codec, &answer->delete_jobs.has_damaged);
         CODEC_NUMBERS(codec, &answer->delete_jobs.last.major, &answer->delete_jobs.last.minor,
                       &answer->delete_jobs.applied_index);
         return;

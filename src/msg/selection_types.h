@@ -88,6 +88,7 @@ struct msg_delete_job {
     /* Of an ended job that had a channel id: */
     bool is_elsewhere;                /* the id belongs to another slot */
     struct bytes recorded_channel_id; /* the id, while a delete record of the job has it; otherwise empty */
+    bool is_damaged;                  /* only `job` is set besides */
 };
 
 /* Returns a selection with all that the slot knows about the channels of a job, for consumer_is_concerned. An ended job
@@ -154,6 +155,7 @@ struct msg_jobs_query {
     const struct consumer_progress *consumers; /* for is_confirmed; at most CONSUMERS_MAX */
     uint32_t consumers_count;
     struct msg_period recent; /* AWAITED: a proof of this period is recent. The node that answers sets it */
+    bool skips_damaged;       /* a damaged job does not fail the query: see msg_delete_jobs.has_damaged */
     /* For lists in pages: */
     struct bytes operator_name; /* only the jobs of this operator; empty: of all */
     struct msg_job_place below; /* only the jobs below this place */
@@ -172,6 +174,7 @@ struct msg_delete_jobs {
     uint32_t count;            /* of a page: at most MSG_JOBS_PAGE_MAX */
     bool more;                 /* the page has ended early. This can be set even if it has no jobs */
     struct msg_job_place last; /* with `more`: the list continues below this place */
+    bool has_damaged;          /* damaged jobs are left out. WITH_IDS has an item with is_damaged for each */
     uint64_t applied_index;
 };
 

@@ -690,7 +690,8 @@ static bool next_row(struct store_iter *iter)
 
 void store_iter_skip_damaged(struct store_iter *iter)
 {
-    assert(iter->kind == KIND_MESSAGES || iter->kind == KIND_CHANNELS || iter->kind == KIND_USER_CHANNELS);
+    assert(iter->kind == KIND_MESSAGES || iter->kind == KIND_CHANNELS || iter->kind == KIND_USER_CHANNELS ||
+           iter->kind == KIND_DELETE_JOBS);
     iter->skips_damaged = true;
 }
 

@@ -51,6 +51,8 @@ struct delete_job_listing {
     struct bytes ids[MSG_JOBS_PAGE_MAX];
 };
 
+static const char damaged_text[] = "the record of a job is damaged";
+
 static void begin_round(struct request *req);
 
 /* Records why the list may lack jobs. Only the first reason is kept. */
@@ -70,6 +72,7 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
     (void)limit; /* add_candidates limits the size of a round */
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
                               .jobs = {.slot = slot, .list = listing->source, .below = listing->list->resume_below}};
+    ret->jobs.skips_damaged = true;
 
     /* A token that is limited to some channels sees only the jobs that it has started. */
     if (!access_is_unlimited(req))
@@ -137,20 +140,16 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
 static enum err add_slot_candidates(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with its scan */
-    const struct node_call *call = slot_scan_call(scan);
-    if (call->err != OK) {
-        mark_list_incomplete(req, listing, call->why.text);
-        return OK;
-    }
-
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
         add_candidates(req, listing, &answer.delete_jobs);
+    if (err != OK || answer.delete_jobs.has_damaged)
+        mark_list_incomplete(req, listing, err != OK ? why->text : damaged_text);
     arena_done(&arena);
-    return err;
+    return OK;
 }
 
 /* ---- step 2: the jobs ------------------------------------------------------------------------- */
@@ -166,6 +165,10 @@ static bool is_confirmed(const struct delete_job_listing *listing, const struct 
 static void list_job_if_selected(struct request *req, struct delete_job_listing *listing, const struct job_sum *job)
 {
     const struct job_reading *reading = &listing->reading;
+    if (job->has_damaged_part) {
+        mark_list_incomplete(req, listing, damaged_text);
+        return;
+    }
 
     /* Leave out a job whose record has expired, or which the client's token may not see. Also leave it out if its state
      * is unknown, because a slot could not be read. */
@@ -315,6 +318,7 @@ void delete_jobs_list(struct request *req, struct job_list *list)
 
     struct delete_job_listing *listing = req->state = arena_zero(&req->arena, sizeof(*listing));
     listing->reading.req = req;
+    listing->reading.skips_damaged = true;
     listing->reading.consumers = &listing->consumers;
     listing->list = list;
     listing->source = source_for(list);

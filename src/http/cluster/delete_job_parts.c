@@ -44,6 +44,7 @@ static void build_parts_query(struct slot_scan *scan, uint32_t slot, uint32_t li
     *ret = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
         .jobs = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->ids, .ids_count = reading->ids_count}};
+    ret->jobs.skips_damaged = reading->skips_damaged;
     /* Given how far each consumer has come, the slot also answers whether its parts are confirmed. */
     if (reading->consumers != NULL) {
         ret->jobs.consumers = job_parts_consumer_progress(reading, slot);
@@ -129,17 +130,15 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
 {
     struct job_reading *reading = (struct job_reading *)scan; /* the scan is its first member */
     const struct node_call *call = slot_scan_call(scan);
-    if (call->err != OK) {
-        if (reading->unreadable_slots_count == 0)
-            reading->failed_call = *call;
-        reading->unreadable_slots_count++;
-        return OK;
-    }
-
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+    if (err != OK && reading->unreadable_slots_count++ == 0) {
+        reading->failed_call = *call;
+        reading->failed_call.err = err;
+        reading->failed_call.why = *why;
+    }
 
     /* Match the parts in the answer with reading->ids. Both are in the same order, but the answer omits the jobs that
      * this slot does not have. */
@@ -149,7 +148,8 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
         if (!bytes_is_equal(part->job, reading->ids[i]))
             continue;
         next_part++;
-        if (!may_client_see_job(req, part))
+        reading->sums[i].has_damaged_part |= part->is_damaged;
+        if (part->is_damaged || !may_client_see_job(req, part))
             continue;
         add_part(req, &reading->sums[i], part);
         if (reading->on_part != NULL)
@@ -157,7 +157,7 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
     }
 
     arena_done(&arena);
-    return err;
+    return OK;
 }
 
 void job_parts_read(struct request *req, request_handler *next)

@@ -16,7 +16,8 @@ struct job_sum {
     /* The number of finished parts that are not applied everywhere, not purged everywhere, and not confirmed. */
     uint32_t unapplied_count, unpurged_count, unconfirmed_count;
     uint64_t deletes, messages, held_messages, ended_ms;
-    bool has_old_part; /* some part is past its expiry time, and only a block or a legal hold keeps it */
+    bool has_old_part;     /* some part is past its expiry time, and only a block or a legal hold keeps it */
+    bool has_damaged_part; /* only with skips_damaged. The sums lack that part */
 };
 
 /* The state of job_parts_read. It must be the first member of req->state. The caller sets the fields from `ids` to
@@ -34,6 +35,7 @@ struct job_reading {
     struct job_sum *sums;         /* in request_scratch, until the next job_parts_read; one for each id */
     struct request *req;
     struct consumer_progress *progress; /* in the arena; see job_parts_consumer_progress. May be NULL */
+    bool skips_damaged;                 /* set by the caller: a damaged part does not make its slot unreadable */
 };
 
 /* Asks all slots for their parts of some jobs, adds up the parts of each job, and then runs the handler `next`.

@@ -163,10 +163,16 @@ const struct node_call *slot_scan_call(const struct slot_scan *scan)
 enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct arena *arena, struct msg_answer *ret,
                           struct why *why)
 {
+    const struct node_call *call = slot_scan_call(scan);
+    if (call->err != OK) { /* only with visits_failed_slots */
+        *why = call->why;
+        return call->err;
+    }
+
     /* For a slot in this node's store, the query runs only now, in node_answer. Items may have been added to the page
      * since the call was prepared, so build the query again with the current start and limit. */
     scan->build_query(scan, scan->slot, next_read_limit(scan), &scan->queries[scan->slot - scan->group_start]);
-    return node_answer(http_node(req->http), slot_scan_call(scan), /* query */ 0, arena, ret, why);
+    return node_answer(http_node(req->http), call, /* query */ 0, arena, ret, why);
 }
 
 enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why)

@@ -251,41 +251,65 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
     return item;
 }
 
-/* Appends a job to the answer. The row's strings must be in the arena. The result is valid until the next call. */
-static struct msg_delete_job *add_item(struct job_page_search *listing, const struct row_delete_job *row)
+/* Appends a job to the answer. Its strings must be in the arena. */
+static void add_item(struct job_page_search *listing, struct msg_delete_job item)
 {
     struct msg_delete_jobs *ret = listing->ret;
     if (ret->count == listing->capacity)
         listing->items =
             arena_grow(listing->source.arena, listing->items, ret->count, &listing->capacity, sizeof(*listing->items));
     ret->items = listing->items;
-    listing->items[ret->count] = describe_job(listing, row);
-    return &listing->items[ret->count++];
+    listing->items[ret->count++] = item;
+}
+
+/* Returns OK for damage that the query skips, and notes it in the answer. Otherwise returns err. */
+static enum err skip_damage(struct job_page_search *listing, enum err err)
+{
+    if (err != ERR_CORRUPT || !listing->query->skips_damaged)
+        return err;
+    listing->ret->has_damaged = true;
+    return OK;
+}
+
+/* Adds the job with this id to the answer, if the slot has it. */
+static enum err add_job_with_id(struct job_page_search *listing, struct bytes id)
+{
+    struct job_rows found;
+    enum err err = jobs_find_id(listing->source, id, &found, /* why */ NULL);
+    if (err != OK || found.count == 0)
+        return err;
+    const struct row_delete_job *row = &found.rows[0]; /* the only one */
+    struct msg_delete_job item = describe_job(listing, row);
+    err = listing->describe_err;
+    listing->describe_err = OK;
+
+    /* The counts in the row of a running or cancelled job may lack its latest deletes. Add those from the delete
+     * log, normally by reading to the end of that log.
+     *
+     * That is slow for a job that was cancelled long ago, so a query for several jobs takes a shortcut. It reads
+     * only a little past the cancellation (ended_index), to catch the deletes that were under way at that time. */
+    bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && listing->query->ids_count > 1;
+    if (err == OK && !delete_job_is_finished(row->state))
+        err = add_uncounted_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, &item);
+    if (err == OK)
+        add_item(listing, item);
+    return err;
 }
 
 /* Answers MSG_JOBS_WITH_IDS: lists the jobs whose ids are in query->ids. An unknown id is left out. */
 static enum err list_with_ids(struct job_page_search *listing)
 {
     const struct msg_jobs_query *query = listing->query;
-    enum err err = OK;
-    for (uint32_t i = 0; err == OK && i < query->ids_count; i++) {
-        struct job_rows found;
-        err = jobs_find_id(listing->source, query->ids[i], &found, /* why */ NULL);
-        if (err != OK || found.count == 0)
-            continue;
-        const struct row_delete_job *row = &found.rows[0]; /* the only one */
-        struct msg_delete_job *item = add_item(listing, row);
-
-        /* The counts in the row of a running or cancelled job may lack its latest deletes. Add those from the delete
-         * log, normally by reading to the end of that log.
-         *
-         * That is slow for a job that was cancelled long ago, so a query for several jobs takes a shortcut. It reads
-         * only a little past the cancellation (ended_index), to catch the deletes that were under way at that time. */
-        bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
-        if (!delete_job_is_finished(row->state))
-            err = add_uncounted_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
+    for (uint32_t i = 0; i < query->ids_count; i++) {
+        enum err err = add_job_with_id(listing, query->ids[i]);
+        if (skip_damage(listing, err) != OK)
+            return err;
+        if (err != OK) {
+            struct bytes id = arena_copy(listing->source.arena, query->ids[i]);
+            add_item(listing, (struct msg_delete_job){.job = id, .is_damaged = true});
+        }
     }
-    return err;
+    return OK;
 }
 
 static enum err list_running(struct job_page_search *listing)
@@ -293,7 +317,7 @@ static enum err list_running(struct job_page_search *listing)
     struct job_rows found;
     enum err err = jobs_find(listing->source, jobs_all_of(JOB_INDEX_RUNNING), &found, /* why */ NULL);
     for (uint32_t i = 0; err == OK && i < found.count; i++)
-        add_item(listing, &found.rows[i]);
+        add_item(listing, describe_job(listing, &found.rows[i]));
     return err;
 }
 
@@ -335,7 +359,7 @@ static void add_job_if_listed(struct job_page_search *listing, struct row_delete
     listing->ret->last = place;
     if (belongs_to_list(listing, &row)) {
         job_copy_strings(listing->source.arena, &row);
-        add_item(listing, &row);
+        add_item(listing, describe_job(listing, &row));
     }
 }
 
@@ -346,11 +370,13 @@ static enum err list_newest(struct job_page_search *listing)
     struct job_source source = listing->source;
     struct store_iter *iter =
         store_iter_delete_jobs_before(source.store, source.snapshot, source.slot, listing->query->below.major);
+    if (listing->query->skips_damaged)
+        store_iter_skip_damaged(iter);
     while (store_iter_next(iter) && !end_page_if_full(listing)) {
         const struct row_delete_job *row = store_iter_delete_job(iter);
         add_job_if_listed(listing, *row, (struct msg_job_place){row->log_index, 0});
     }
-    return store_iter_done(iter);
+    return skip_damage(listing, store_iter_done(iter));
 }
 
 /* A store_job_visitor: adds a job of an index to the candidates for the page, unless an earlier page has covered its
@@ -459,13 +485,13 @@ static enum err list_outstanding(struct job_page_search *listing)
         err = store_get_delete_job(source.store, source.snapshot, source.slot, candidate->log_index, &value, &row);
         if (err == OK)
             add_job_if_listed(listing, row, candidate->place);
+        else /* a job that is in an index must have a row */
+            err = skip_damage(listing, err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
     }
 
     store_value_done(&value);
     free(listing->candidates);
-
-    /* A job that is in an index must have a row. */
-    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    return err;
 }
 
 /* Adds one job to the answer: the newest candidate that is still running or is not yet purged on all nodes. With
@@ -484,7 +510,7 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
          * is unblocked, and the job must still count as purged. */
         uint64_t purged = proven_purged(listing->proven, purge_scope_of(row.erases));
         if (row.state == DELETE_JOB_RUNNING || row.ended_index > purged) {
-            add_item(listing, &row);
+            add_item(listing, describe_job(listing, &row));
             break;
         }
     }
@@ -553,7 +579,7 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     if (err == OK)
         err = list_jobs(&listing);
     if (err == OK)
-        err = listing.describe_err; /* describe_job cannot return its errors, so it leaves them here */
+        err = skip_damage(&listing, listing.describe_err); /* describe_job leaves its errors here */
     store_snapshot_free(msg->store, snapshot);
 
     if (err != OK)

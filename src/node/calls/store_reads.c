@@ -164,9 +164,11 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         return why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
     }
 
-    /* The read of a page of messages can succeed although it has met damaged rows. Report them, so that the slot is
+    /* A page of messages or jobs can succeed although it has met damaged rows. Report them, so that the slot is
      * checked. */
     if (err == OK && query->kind == MSG_QUERY_PAGE && ret->page.damaged_count > 0)
+        damage_found(node, slot);
+    if (err == OK && query->kind == MSG_QUERY_DELETE_JOBS && ret->delete_jobs.has_damaged)
         damage_found(node, slot);
 
     /* Even a successful read may be unusable, for example if an install was replacing the rows meanwhile.

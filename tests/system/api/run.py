@@ -30,6 +30,7 @@ MODULES = [
     "test_import",
     "test_lists",
     "test_reply_sizes",
+    "test_damaged_job",
     "test_members",
     "test_history",
     "test_wukong",
