@@ -3201,7 +3201,8 @@ components:
       type: string
       description: >-
         What `payload` is. `utf8`: a string, stored as that text. `json`: any JSON value, stored as it was written,
-        without white space between tokens. `base64`: a string, stored as the bytes that it encodes (RFC 4648, padded).
+        without white space between tokens, and with U+0085, U+2028 and U+2029 unescaped.
+        `base64`: a string, stored as the bytes that it encodes (RFC 4648, padded).
         Replies name the encoding with which the message was sent.
       enum:
       - utf8

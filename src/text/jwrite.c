@@ -222,3 +222,77 @@ void jwrite_texts(struct buf *buf, struct fields fields)
     for (uint32_t i = 0; i < fields.count; i++)
         jwrite_member_string(buf, fields.table[i].name, *fields_bytes(fields, i));
 }
+
+static const struct {
+    const char *raw, *escape;
+} line_ends[] = {{"\xc2\x85", "\\u0085"}, {"\xe2\x80\xa8", "\\u2028"}, {"\xe2\x80\xa9", "\\u2029"}};
+
+enum { ESCAPE_BYTES = 6 };
+
+/* Returns the offset of the first `wanted` in text from the offset `at` on, or text.len. */
+static size_t find_from(struct bytes text, size_t at, struct bytes wanted)
+{
+    for (const uint8_t *first; at < text.len && (first = memchr(text.data + at, wanted.data[0], text.len - at)); at++) {
+        at = (size_t)(first - text.data);
+        if (bytes_has_prefix(bytes_of(first, text.len - at), wanted))
+            return at;
+    }
+    return text.len;
+}
+
+void jwrite_escape_line_ends(struct buf *buf, size_t start)
+{
+    for (size_t i = 0; i < ARRAY_LEN(line_ends); i++) {
+        struct bytes raw = bytes_of_string(line_ends[i].raw);
+        size_t growth = 0;
+        for (size_t at = start; (at = find_from(buf_bytes(buf), at, raw)) < buf->len; at += raw.len)
+            growth += ESCAPE_BYTES - raw.len;
+        if (growth == 0)
+            continue;
+
+        /* Move the text to the end of its new space, and copy it back with escapes until the gap is closed. */
+        size_t len = buf->len - start;
+        buf_extend(buf, growth);
+        memmove(buf->data + start + growth, buf->data + start, len);
+        for (size_t to = start, from = start + growth; to < from;) {
+            size_t plain = find_from(buf_bytes(buf), from, raw) - from;
+            memmove(buf->data + to, buf->data + from, plain);
+            memcpy(buf->data + to + plain, line_ends[i].escape, ESCAPE_BYTES);
+            to += plain + ESCAPE_BYTES;
+            from += plain + raw.len;
+        }
+    }
+}
+
+/* Returns the line end whose escape is at the beginning of text, or no bytes. text has at least two bytes. */
+static struct bytes escaped_line_end(struct bytes text)
+{
+    for (size_t i = 0; text.data[1] == 'u' && i < ARRAY_LEN(line_ends); i++)
+        if (bytes_has_prefix(text, bytes_of(line_ends[i].escape, ESCAPE_BYTES)))
+            return bytes_of_string(line_ends[i].raw);
+    return BYTES_NONE;
+}
+
+struct bytes jwrite_unescape_line_ends(struct bytes json, struct arena *arena)
+{
+    uint8_t *copy = NULL;
+    size_t from = 0, to = 0;
+
+    /* The step of 2 passes over the second half of an escaped backslash. */
+    for (size_t at = 0; (at = find_from(json, at, bytes_of("\\", 1))) < json.len; at += 2) {
+        struct bytes raw = escaped_line_end(bytes_of(json.data + at, json.len - at));
+        if (raw.len == 0)
+            continue;
+        if (copy == NULL)
+            copy = arena_alloc(arena, json.len);
+        memcpy(copy + to, json.data + from, at - from);
+        memcpy(copy + to + at - from, raw.data, raw.len);
+        to += at - from + raw.len;
+        from = at + ESCAPE_BYTES;
+    }
+    if (copy == NULL)
+        return json;
+
+    memcpy(copy + to, json.data + from, json.len - from);
+    return bytes_of(copy, to + json.len - from);
+}

@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "base/arena.h"
 #include "base/buf.h"
 #include "base/fields.h"
 
@@ -40,5 +41,11 @@ void jwrite_texts(struct buf *buf, struct fields fields);
 /* Appends a comma, unless the buffer is empty or ends with an opening brace or bracket, a colon or
  * a newline. */
 void jwrite_comma(struct buf *buf);
+
+/* JSON allows U+0085, U+2028 and U+2029 in a string, but some readers end a line at them. Replaces them by their
+ * escapes in the JSON texts that buf has from the offset `start` on. */
+void jwrite_escape_line_ends(struct buf *buf, size_t start);
+/* The reverse, for a valid JSON text. Returns json if it has no such escape, and otherwise a shorter copy in arena. */
+struct bytes jwrite_unescape_line_ends(struct bytes json, struct arena *arena);
 
 #endif

@@ -19,6 +19,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "text/jwrite.h"
+
 /* Prints on stderr, with control characters escaped, so that text from a server cannot control the terminal. */
 static void vprint_stderr(const char *format, va_list args)
 {
@@ -283,6 +285,7 @@ int ctl_write_and_free(struct buf *text)
 void ctl_append_json(const struct ctl *ctl, struct bytes json, const char *list, struct buf *out)
 {
     struct jvalue *root = NULL;
+    size_t start = out->len;
     if (!ctl->is_ndjson) {
         jvalue_append_pretty(out, json);
     } else if (list == NULL) {
@@ -295,6 +298,7 @@ void ctl_append_json(const struct ctl *ctl, struct bytes json, const char *list,
             buf_append_string(out, "\n");
         }
     }
+    jwrite_escape_line_ends(out, start);
     client_json_free(root);
 }
 
@@ -421,6 +425,7 @@ static int write_ndjson_item(const json_t *item, void *arg)
     struct buf line = BUF_INIT;
     (void)arg;
     jtree_append(&line, item);
+    jwrite_escape_line_ends(&line, /* start */ 0);
     buf_put_u8(&line, '\n');
     return ctl_write_and_free(&line);
 }

@@ -46,6 +46,7 @@ static int write_pending(struct export *export)
 {
     struct why why = {0};
     int code = CTL_OK;
+    jwrite_escape_line_ends(&export->pending, /* start */ 0);
     if (export->file.fd < 0)
         code = ctl_write(buf_bytes(&export->pending));
     else if (file_output_write(&export->file, buf_bytes(&export->pending), &why) != OK)

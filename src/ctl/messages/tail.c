@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include "text/jwrite.h"
 
 enum { DEFAULT_NEWEST_MESSAGES = 10, PAGE_MESSAGES = 1000, LIMIT_MAX = 10000, RETRY_MS = 1000 };
 
@@ -32,6 +33,7 @@ static void write_message(struct tail_printer *tail, const struct jvalue *messag
     struct buf out = BUF_INIT;
     if (tail->ctl->is_json) {
         buf_append_bytes(&out, message->raw);
+        jwrite_escape_line_ends(&out, /* start */ 0); /* the first messages come from a page */
     } else {
         char time[CLOCK_TEXT_SIZE];
         struct buf line = BUF_INIT;

@@ -19,6 +19,7 @@
 #include "http/request/route.h"
 #include "text/base64.h"
 #include "text/jwrite.h"
+#include "text/jwrite.h"
 #include "http/messages/payload.h"
 #include "sys/random.h"
 #include "text/number.h"
@@ -142,7 +143,8 @@ static enum err read_payload(struct request *req, struct message_input *item, co
     if (*encoding == PAYLOAD_UTF8)
         item->message.payload = payload->string;
     else if (*encoding == PAYLOAD_JSON)
-        item->message.payload = jvalue_compact(payload->raw, &req->arena);
+        /* An export escapes line ends. Its import must give the same bytes again, to be a duplicate and to fit. */
+        item->message.payload = jwrite_unescape_line_ends(jvalue_compact(payload->raw, &req->arena), &req->arena);
     else if (!base64_decode(payload->string, &req->arena, &item->message.payload))
         return fail_must_be(req, item, "payload", "valid base64 (RFC 4648, padded)");
     return check_payload_size(req, item);

@@ -126,11 +126,11 @@ const char *reply_media_type(enum media media)
     static const char *const types[] = {
         [MEDIA_NONE] = NULL,
         [MEDIA_JSON] = "application/json",
-        [MEDIA_NDJSON] = "application/x-ndjson",
+        [MEDIA_NDJSON] = "application/x-ndjson; charset=utf-8",
         [MEDIA_TEXT] = "text/plain; charset=utf-8",
         [MEDIA_CSV] = "text/csv; charset=utf-8",
         [MEDIA_RAW] = "application/octet-stream",
-        [MEDIA_EVENTS] = "text/event-stream",
+        [MEDIA_EVENTS] = "text/event-stream; charset=utf-8",
         [MEDIA_HTML] = "text/html; charset=utf-8",
         [MEDIA_CSS] = "text/css; charset=utf-8",
         [MEDIA_SCRIPT] = "text/javascript; charset=utf-8",

@@ -147,6 +147,13 @@ static void pause_for_memory(struct request *req)
     req->calls_count = calls_count;
 }
 
+/* Call this before each part of a reply is sent. */
+static void keep_lines_whole(struct request *req)
+{
+    if (req->media == MEDIA_NDJSON || req->media == MEDIA_EVENTS)
+        jwrite_escape_line_ends(&req->out, /* start */ 0);
+}
+
 enum stream_next response_write_part(struct exchange *ex)
 {
     struct why why;
@@ -167,6 +174,7 @@ enum stream_next response_write_part(struct exchange *ex)
         ret = ex->stream_more(&ex->req);
     else
         pause_for_memory(&ex->req);
+    keep_lines_whole(&ex->req);
 
     /* Free what the stream no longer needs, including a large buffer before a wait, which may be long. Charge the rest
      * to the memory budget. */
@@ -298,7 +306,7 @@ static void make_event_source_retry(struct exchange *ex)
 
     /* An EventSource lists only this type in Accept. Other clients that accept events get the error. */
     const char *accept = ex->req.headers.accept;
-    if (accept == NULL || strcasecmp(accept, reply_media_type(MEDIA_EVENTS)) != 0)
+    if (accept == NULL || strcasecmp(accept, "text/event-stream") != 0)
         return;
 
     /* The stream has a comment with the error's code, and tells the browser to connect again after 1000 ms. */
@@ -318,6 +326,7 @@ enum MHD_Result response_queue(struct exchange *ex)
 {
     assert(ex->req.status != 0);
 
+    keep_lines_whole(&ex->req);
     if (ex->stream_more == NULL) {
         response_indent(ex);
         refuse_reply_above_memory_limit(ex);

@@ -33,6 +33,7 @@ MODULES = [
     "test_damaged_job",
     "test_members",
     "test_history",
+    "test_line_ends",
     "test_wukong",
     "test_retention",
     "test_holds",

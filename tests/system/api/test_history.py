@@ -169,7 +169,8 @@ def test_tail_has_messages_and_deletes(daemon):
         tail = Tail(daemon, f"{path_of(channel)}/messages:tail", ndjson=ndjson)
         try:
             equal(tail.status, 200)
-            equal(tail.headers["content-type"], "application/x-ndjson" if ndjson else "text/event-stream")
+            media = "application/x-ndjson" if ndjson else "text/event-stream"
+            equal(tail.headers["content-type"], f"{media}; charset=utf-8")
             client.fill(channel, 5)
             client.delete(f"{path_of(channel)}/messages?start_seq={last + 2}&end_seq={last + 3}", expect=200)
             client.send(channel, from_uid="u1", payload_encoding="json", payload={"a": "b\n"})
