@@ -210,6 +210,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -233,6 +235,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -286,6 +290,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -326,6 +332,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -377,6 +385,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -417,6 +427,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -491,6 +503,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -529,6 +543,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -573,6 +589,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -611,6 +629,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             Lethe-Next-Cursor:
@@ -650,6 +670,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
@@ -1621,6 +1643,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1743,6 +1767,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1787,6 +1813,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1819,6 +1847,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -1848,6 +1878,8 @@ paths:
               $ref: '#/components/headers/Leader'
             Lethe-Slot-Count:
               $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
             Lethe-Applied-Index:
               $ref: '#/components/headers/AppliedIndex'
           content:
@@ -6570,6 +6602,8 @@ components:
           $ref: '#/components/headers/Leader'
         Lethe-Slot-Count:
           $ref: '#/components/headers/SlotCount'
+        Lethe-Cluster:
+          $ref: '#/components/headers/Cluster'
         Lethe-Applied-Index:
           $ref: '#/components/headers/AppliedIndex'
         Retry-After:
@@ -6612,6 +6646,8 @@ components:
           $ref: '#/components/headers/Leader'
         Lethe-Slot-Count:
           $ref: '#/components/headers/SlotCount'
+        Lethe-Cluster:
+          $ref: '#/components/headers/Cluster'
         Lethe-Applied-Index:
           $ref: '#/components/headers/AppliedIndex'
         ETag:
@@ -7084,6 +7120,12 @@ components:
         type: integer
         minimum: 1
         maximum: 4096
+    Cluster:
+      description: >-
+        The `cluster_id` of the replying node; sent with `Lethe-Leader`, and with the error `not_leader`. Any request may
+        have this header too. A node of another cluster then refuses it with that error.
+      schema:
+        type: string
     AppliedIndex:
       description: >-
         The log index of the slot that this reply shows, or that contains the write. A read at any node with this

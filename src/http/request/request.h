@@ -64,7 +64,7 @@ enum body_form { BODY_IS_EMPTY, BODY_IS_JSON, BODY_IS_NDJSON, BODY_IS_RAW };
 struct request_headers {
     /* borrowed; NULL if absent */
     const char *content_type, *content_encoding, *accept, *request_id, *if_match, *if_none_match;
-    const char *last_event_id, *authorization, *traceparent, *origin, *host, *fetch_site, *idempotency_key;
+    const char *last_event_id, *authorization, *traceparent, *origin, *host, *fetch_site, *idempotency_key, *cluster;
     uint32_t hosts_count;
     uint64_t content_length;
     bool has_content_length, has_bad_length, has_transfer_encoding, expects_continue;
@@ -122,8 +122,8 @@ struct request {
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
     /* A write of several commands has taken effect in part. Each later refusal is sent as ERR_OUTCOME_UNKNOWN. */
     bool is_partly_applied;
-    char job[NODE_JOB_ID_BYTES];       /* the job that the request began, for the audit log; or "" */
-    const char *audit_fields;          /* in arena; more " key=value" for the audit log; NULL: none */
+    char job[NODE_JOB_ID_BYTES]; /* the job that the request began, for the audit log; or "" */
+    const char *audit_fields;    /* in arena; more " key=value" for the audit log; NULL: none */
 
     /* the reply, set by reply.h */
     int status;   /* 0: not set yet */

@@ -104,6 +104,8 @@ static void store_header(struct request_headers *headers, const char *name, cons
     case 'l':
         if (strcasecmp(name, "Last-Event-ID") == 0)
             headers->last_event_id = value;
+        else if (strcasecmp(name, "Lethe-Cluster") == 0)
+            headers->cluster = value;
         break;
     case 'o':
         if (strcasecmp(name, "Origin") == 0) {

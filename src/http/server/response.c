@@ -13,6 +13,7 @@
 #include "http/request/reply.h"
 #include "http/request/internal/inflight.h"
 #include "http/server/library.h"
+#include "http/server/router.h"
 #include "http/server/server.h"
 #include "sys/clock.h"
 #include "sys/log.h"
@@ -54,7 +55,7 @@ static bool add_header(struct MHD_Response *response, const char *name, const ch
 /* Adds all headers of the reply, except those whose value is NULL. Returns false if one could not be added. */
 static bool add_headers(struct exchange *ex, struct MHD_Response *response)
 {
-    char number[DIGITS_SIZE];
+    char number[DIGITS_SIZE], cluster[NODE_IDENTITY_SIZE];
     bool ok = add_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, reply_media_type(ex->req.media));
     ok &= add_header(response, "X-Request-Id", ex->req.id);
     ok &= add_header(response, "X-Content-Type-Options", "nosniff"); /* a browser must not run a payload as a page */
@@ -65,6 +66,8 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
         ok &= add_header(response, "Lethe-Leader", digits_of(ex->req.leader, number));
         ok &= add_header(response, "Lethe-Slot-Count", digits_of(node_slot_count(http_node(ex->req.http)), number));
     }
+    if (ex->req.leader != 0 || ex->req.err == ERR_NOT_LEADER)
+        ok &= add_header(response, "Lethe-Cluster", request_cluster_id(&ex->req, cluster));
     if (ex->req.has_applied_index)
         ok &= add_header(response, "Lethe-Applied-Index", digits_of(ex->req.applied_index, number));
 

@@ -413,6 +413,19 @@ static enum err check_guard_headers(const struct request *req, struct why *why)
     return OK;
 }
 
+const char *request_cluster_id(const struct request *req, char text[NODE_IDENTITY_SIZE])
+{
+    /* The history is the id's bytes in little-endian order, and needs no lock. */
+    uint64_t history = node_history(http_node(req->http));
+    char *at = text;
+    for (size_t i = 0; i < sizeof(history); i++, history >>= 8) {
+        *at++ = "0123456789abcdef"[history >> 4 & 15];
+        *at++ = "0123456789abcdef"[history & 15];
+    }
+    *at = '\0';
+    return text;
+}
+
 enum err request_read_head(struct request *req, const char *method, struct why *why)
 {
     /* Find the route first, because it decides the format of every error reply. If there is none, that error waits in
@@ -427,6 +440,11 @@ enum err request_read_head(struct request *req, const char *method, struct why *
                        HTTP_MAX_TARGET_BYTES);
     if (err != OK || req->route == NULL) /* OPTIONS has no route, and needs no further checks */
         return err;
+
+    /* This comes before the token, which is that of the other cluster: after a 401, the client would give up. */
+    char cluster[NODE_IDENTITY_SIZE];
+    if (req->headers.cluster != NULL && strcmp(req->headers.cluster, request_cluster_id(req, cluster)) != 0)
+        return why_set(why, ERR_NOT_LEADER, "this node is not in the cluster that 'Lethe-Cluster' names");
 
     err = access_check(req, why); /* before the query, the placeholders and the body are checked */
     if (err == OK)

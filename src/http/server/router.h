@@ -25,5 +25,7 @@ MUST_USE enum err request_read_head(struct request *req, const char *method, str
 /* Call this when the body is complete. Sets req->body. If the body is empty, checks that the route allows that;
  * request_read_head has checked the type of any other body. */
 MUST_USE enum err request_read_body(struct request *req, struct why *why);
+/* Writes the id of this node's cluster into text, as the header Lethe-Cluster has it, and returns text. */
+const char *request_cluster_id(const struct request *req, char text[NODE_IDENTITY_SIZE]);
 
 #endif

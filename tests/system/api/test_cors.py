@@ -45,7 +45,7 @@ def test_listed_origins(_daemon):
             exposed = reply.headers["access-control-expose-headers"].split(", ")
             for name in ("ETag", "Lethe-Next-Cursor", "X-Request-Id", "Retry-After", "Location"):
                 check(name in exposed, name, exposed)
-            for name in ("Lethe-Node", "Lethe-Leader", "Lethe-Slot-Count"):
+            for name in ("Lethe-Node", "Lethe-Leader", "Lethe-Slot-Count", "Lethe-Cluster"):
                 check(name in exposed, name, exposed)
             check(ALLOW + "credentials" not in reply.headers, reply)
         for origin in (None, OTHER, APP + ".evil.org", APP + ":444", "https://APP.example.org", "null", ""):

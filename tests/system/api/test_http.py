@@ -316,3 +316,13 @@ def test_pipelining(daemon):
                     head += line
                 check(head.startswith(b"HTTP/1.1 200") and b"X-Request-Id: %d\r\n" % n in head, head)
                 json.loads(file.read(int(re.search(rb"Content-Length: (\d+)", head)[1])))
+
+
+def test_a_request_for_another_cluster_is_refused(daemon):
+    client, path = Client(daemon), "/v1/channels/2/other-cluster/messages"
+    own = client.get("/v1/cluster", expect=200).json["cluster_id"]
+
+    refused = client.post(path, {"payload": "a"}, {"Lethe-Cluster": "f" * 16}, expect=503)
+    stored = client.post(path, {"payload": "a"}, {"Lethe-Cluster": own}, expect=201)
+    equal((refused.headers["lethe-cluster"], stored.headers["lethe-cluster"]), (own, own))
+    equal(stored.json["message_seq"], 1)

@@ -269,7 +269,7 @@ def test_a_shared_http_client_follows_no_hint():
         hosts.add(node := request.url.host)
         other = "2" if node == "one" else "1"
         headers = {"Lethe-Node": "1" if node == "one" else "2", "Lethe-Leader": other, "Lethe-Slot-Count": "1"}
-        return httpx.Response(200, headers=headers, json={})
+        return httpx.Response(200, headers=headers | {"Lethe-Cluster": "1" * 16}, json={})
 
     hosts = set()
     client = lethe.Client("one,two", http_client=httpx.Client(transport=httpx.MockTransport(reply)))

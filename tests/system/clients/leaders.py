@@ -144,6 +144,7 @@ class Fronts:
 
     def __init__(self, stack, nodes):
         self.seen = []
+        self.named_cluster = {}  # the header Lethe-Cluster of the last POST at each node
         self.spoil = lambda _node, _method, forward: forward()
         self.addresses = [f"127.0.0.1:{stack.enter_context(serving(self.handler_of(one)))}" for one in nodes.nodes]
 
@@ -160,6 +161,8 @@ class Fronts:
                     return reply.status, reply.body, {"Content-Type": reply.headers.get("content-type", ""), **hints}
 
                 fronts.seen.append((node.id, self.command, "Authorization" in self.headers))
+                if self.command == "POST":
+                    fronts.named_cluster[node.id] = self.headers.get("Lethe-Cluster")
                 if reply := fronts.spoil(node.id, self.command, forward):
                     self.reply(*reply)
 
@@ -228,7 +231,7 @@ def test_hostile_hints(nodes, call, fronts, room):
     values += [stranger, f"http://{stranger}"]
     connect(nodes, call, fronts.addresses[:2], retry_for=0)
 
-    for name, value in itertools.product(("Lethe-Leader", "Lethe-Slot-Count", "Lethe-Node"), values):
+    for name, value in itertools.product(("Lethe-Leader", "Lethe-Slot-Count", "Lethe-Node", "Lethe-Cluster"), values):
 
         def lie(_node, _method, forward, lies={name: value, "Location": f"http://{stranger}/"}):
             status, body, headers = forward()
@@ -274,6 +277,27 @@ def test_no_hint_leads_to_a_balancer(nodes, call, fronts, room):
     fronts.wait_direct(call, room, 2)
     ids, fronts.spoil = [2], balance
     wait_until(lambda: fronts.visits(call, "channel", room) == [1], PATIENCE, "the address is avoided")
+
+
+@everywhere_behind_fronts
+def test_no_hint_leads_into_another_cluster(nodes, call, fronts, room):
+    """At first the leader's id is at two addresses, of which the first is a stranger's. Later both are."""
+
+    def pose(node, method, forward):
+        if node not in strangers:
+            return forward()
+        status, body, headers = answer(2, 2) if method == "OPTIONS" else refusal(503, "not_leader")(forward)
+        return status, body, headers | {"Lethe-Cluster": "f" * 16}
+
+    connect(nodes, call, fronts.addresses[::-1])
+    fronts.seen.clear()
+    strangers, fronts.spoil = {3}, pose
+    fronts.wait_direct(call, room, 2)
+    equal({method for node, method, _ in fronts.seen if node == 3} - {"OPTIONS"}, set(), "at the stranger")
+
+    strangers.add(2)
+    equal([fronts.visits(call, "send", room, "a", from_uid="ann") for _ in range(2)], [[2, 1], [1]])
+    equal(fronts.named_cluster, {1: None, 2: nodes.node(1).insist("GET", "/v1/cluster").json["cluster_id"]})
 
 
 @behind_fronts

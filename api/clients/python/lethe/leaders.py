@@ -31,6 +31,7 @@ ANSWER_TIME = 0.5  # seconds in which a node that works replies to something
 @dataclasses.dataclass
 class Address:
     id: str | None = None  # of the node that has last replied here; None again after an attempt without a reply
+    cluster: str | None = None  # of that node; ids mean something only inside one cluster
     replied_at: float = -math.inf
     avoided_until: float = -math.inf
     silent_until: float = -math.inf
@@ -58,6 +59,8 @@ class Leaders:
 
     def identify(self, node: int, status: int, headers: Mapping[str, str]) -> bool:
         """Takes any reply, and returns whether it is from a node that works."""
+        if re.fullmatch(r"[0-9a-f]{16}", cluster := headers.get("Lethe-Cluster", "")):
+            self.addresses[node].cluster = cluster
         if len(self.addresses) == 1 or status >= 500 or not (node_id := digits_in(headers, "Lethe-Node")):
             return False
 
@@ -66,6 +69,10 @@ class Leaders:
             address.avoided_until = max(address.avoided_until, now + MIN_AVOID)
         address.id, address.replied_at = node_id, now
         return True
+
+    def in_one_cluster(self, node: int, other: int) -> bool:
+        cluster = self.addresses[node].cluster
+        return cluster is not None and cluster == self.addresses[other].cluster
 
     def learn(self, node: int, path: str, status: int, headers: Mapping[str, str]) -> None:
         """Takes the reply to a request of the caller."""
@@ -95,7 +102,7 @@ class Leaders:
             return home, []
 
         for node, address in enumerate(self.addresses):
-            if address.id == leader:
+            if address.id == leader and self.in_one_cluster(node, home):
                 return (home if time.monotonic() < address.avoided_until else node), []
 
         self.forwarded += 1
@@ -162,6 +169,7 @@ class Watch:
     def __init__(self, leaders: Leaders, node: int, home: int, path: str) -> None:
         self.leaders, self.node, self.home, self.path = leaders, node, home, path
         self.id = leaders.addresses[node].id
+        self.cluster = leaders.addresses[home].cluster or ""
         self.begun_at = time.monotonic()
 
     def inquiry(self) -> Inquiry | None:

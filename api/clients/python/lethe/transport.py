@@ -241,7 +241,8 @@ class Transport:
             if pending.cancelled() or pending.result():  # a failure shows as the lack of an answer
                 return
             status, headers = exchange.response.status_code, exchange.response.headers
-            if self.leaders.identify(node, status, headers) and inquiry:
+            works = self.leaders.identify(node, status, headers)
+            if works and inquiry and self.leaders.in_one_cluster(node, inquiry.node):
                 inquiry.take(node, Answer(digits_in(headers, "Lethe-Leader"), asked_at))
 
         for node in nodes:
@@ -262,8 +263,10 @@ class Transport:
     async def attempt(self, node: int, request: Request, content: bytes | None, attempts: Attempts) -> Reply:
         server = self.servers[node]
         lines = Lines(request.is_last_line) if request.is_last_line else None
-        exchange = Exchange(server, self.arguments_of(request, server, content), lines)
         watch = None if node == attempts.node else Watch(self.leaders, node, attempts.node, request.path)
+        if watch:  # the address may have passed to another cluster, which then refuses
+            request = dataclasses.replace(request, headers={**request.headers, "Lethe-Cluster": watch.cluster})
+        exchange = Exchange(server, self.arguments_of(request, server, content), lines)
         try:
             await self.pool.run(exchange, attempts.stop, functools.partial(self.look, watch) if watch else None)
         except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):

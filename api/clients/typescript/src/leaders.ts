@@ -31,6 +31,8 @@ const ANSWER_TIME = 500;
 class Address {
   /** Of the node that has last replied here. An attempt without a reply removes it. */
   id?: string;
+  /** Of that node. Ids mean something only inside one cluster. */
+  cluster?: string;
   repliedAt = -Infinity;
   avoidedUntil = -Infinity;
   silentUntil = -Infinity;
@@ -70,6 +72,8 @@ export class Leaders {
 
   /** Takes any reply, and returns whether it is from a node that works. */
   identify(node: number, { status, headers }: Response): boolean {
+    const cluster = headers.get("Lethe-Cluster") ?? "";
+    if (/^[0-9a-f]{16}$/.test(cluster)) this.addresses[node].cluster = cluster;
     const id = this.addresses.length > 1 && status < 500 && digitsIn(headers, "Lethe-Node");
     if (!id) return false;
 
@@ -79,6 +83,11 @@ export class Leaders {
     address.id = id;
     address.repliedAt = now();
     return true;
+  }
+
+  inOneCluster(node: number, other: number): boolean {
+    const { cluster } = this.addresses[node];
+    return !!cluster && cluster === this.addresses[other].cluster;
   }
 
   /** Takes the reply to a request of the caller. */
@@ -105,7 +114,7 @@ export class Leaders {
     const leader = crc === undefined ? undefined : this.slots[crc % this.slots.length];
     if (!leader || this.addresses[home].id === leader) return [home, []];
 
-    const node = this.addresses.findIndex((address) => address.id === leader);
+    const node = this.addresses.findIndex((address, one) => address.id === leader && this.inOneCluster(one, home));
     if (node < 0) return [home, ++this.forwarded >= SEARCH_AFTER ? this.search(home) : []];
     return [now() < this.addresses[node].avoidedUntil ? home : node, []];
   }
@@ -156,7 +165,7 @@ export class Inquiry {
   own: Answer = { askedAt: -Infinity };
   other: Answer = { askedAt: -Infinity };
 
-  constructor(private readonly node: number) {}
+  constructor(readonly node: number) {}
 
   take(node: number, answer: Answer): void {
     const side = node === this.node ? "own" : "other";
@@ -171,11 +180,13 @@ export class Inquiry {
  * leader. Even then the attempt goes on if its node knows of the change, because it then forwards the request.
  */
 export class Watch {
+  readonly cluster: string;
   private readonly id?: string;
   private readonly begunAt = now();
 
   constructor(private leaders: Leaders, private node: number, private home: number, readonly path: string) {
     this.id = leaders.addresses[node].id;
+    this.cluster = leaders.addresses[home].cluster ?? "";
   }
 
   /** Returns nothing while the attempt is young. */

@@ -299,7 +299,8 @@ export class Transport {
     try {
       const response = await send(this.servers[node] + call.path, this.initOf(call, undefined, control.signal));
       const leader = digitsIn(response.headers, "Lethe-Leader");
-      if (this.leaders.identify(node, response)) inquiry?.take(node, { leader, askedAt });
+      const works = this.leaders.identify(node, response);
+      if (works && inquiry && this.leaders.inOneCluster(node, inquiry.node)) inquiry.take(node, { leader, askedAt });
       await response.text(); // frees the connection
     } catch {
       // A failure shows as the lack of an answer.
@@ -318,6 +319,8 @@ export class Transport {
 
   /** Sends the request once. Throws Failed, or a LetheError for a refusal. */
   async attempt(node: number, call: Call, body: string | undefined, watch?: Watch): Promise<Reply> {
+    // The address of a leader may have passed to another cluster, which then refuses.
+    if (watch) call = { ...call, headers: { ...call.headers, "Lethe-Cluster": watch.cluster } };
     const url = this.servers[node] + targetOf(call);
     const control = new AbortController();
     const init = this.initOf(call, body, control.signal);
