@@ -105,14 +105,18 @@ def is_signed(part):
 def check_form(document, subject, is_job):
     require(type(subject) is dict and matches(subject.get("cluster"), "[0-9a-fA-F]{16}"), "it names no cluster")
     if is_job:
-        require(type(subject.get("slots")) is int and 1 <= subject["slots"] <= 4096, "the number of slots is wrong")
+        count = subject.get("slot_count")
+        require(type(count) is int and 1 <= count <= 4096, "the number of slots is wrong")
     require(type(document.get("issued_by")) is int and is_signed(document), "the issuer has the wrong form")
     consumers = document.get("consumers")
-    require(consumers is None or has_form(consumers, confirmed=int, pending=int), "'consumers' has the wrong form")
+    require(
+        consumers is None or has_form(consumers, confirmed_count=int, pending_count=int),
+        "'consumers' has the wrong form",
+    )
 
     items = document.get("members")
     require(type(items) is list and 1 <= len(items) <= 64, "'members' is not a list of 1 to 64 items")
-    last_field = {"slots": str} if is_job else {"voters": int}
+    last_field = {"slots": str} if is_job else {"voter_count": int}
     for item in items:
         require(has_form(item, member=dict, public_key=str, signature=str), "a member has the wrong form")
         require(
@@ -156,8 +160,8 @@ def check_signatures(document):
 
 def statements_of(member):
     """Returns (slot, voters, facts) for each slot of a member. A delete has one slot, and its facts are shared."""
-    if "voters" in member:
-        return [(0, member["voters"], "")]
+    if "voter_count" in member:
+        return [(0, member["voter_count"], "")]
     statements = []
     for text in member["slots"].split(" "):
         require(re.fullmatch(rf"{NUMBER}:{NUMBER}:[^:]*(:{NUMBER}){{7}}", text), "'slots' has the wrong form")
@@ -198,7 +202,7 @@ def check_total(document, slots):
     deletes, messages, _, _, began, ended, purged = zip(*rows)
     require(max(began + ended + purged) < 253_402_300_800_000, "a time is after the year 9999")
 
-    total = {"deletes": sum(deletes), "messages": sum(messages), "began_at": time_text(min(began))}
+    total = {"delete_count": sum(deletes), "message_count": sum(messages), "began_at": time_text(min(began))}
     total |= {"ended_at": time_text(max(ended)), "purged_at": time_text(max(purged))}
     require(
         canonical(document.get("total")) == canonical(total),
@@ -217,6 +221,14 @@ def read_users(path):
     return users
 
 
+def fixed_time(text):
+    """Takes RFC 3339 or milliseconds since 1970. Returns the time as a certificate writes it."""
+    if matches(text, "[0-9]{12,14}"):
+        return time_text(int(text))
+    time = datetime.datetime.strptime(text, "%Y-%m-%dT%H:%M:%S.%f%z" if "." in text else "%Y-%m-%dT%H:%M:%S%z")
+    return time.astimezone(datetime.timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
 def read_names(arguments):
     """Returns the lines for the names on the command line, in the order in which they are hashed."""
     users = [arguments.from_uid] if arguments.from_uids is None else read_users(arguments.from_uids)
@@ -229,13 +241,18 @@ def read_names(arguments):
 
 def check_names(job, names, arguments):
     require(job, "this is the certificate of a delete; only that of a job is tied to names", OtherNames)
-    if arguments.channel_prefix is None and matches(job.get("channel_prefix"), "(?s).+"):
-        names = [*names, f"channel_prefix={job['channel_prefix']}"]
 
     # Any other text could hide a condition of the job, such as its user.
     salt = pathlib.Path(arguments.certificate + ".salt").read_bytes().decode("utf-8-sig").strip(BLANKS)
     if not matches(salt, "[0-9a-f]{32}"):
         raise ValueError("the file of the salt must have only 32 hex digits")
+
+    limits = {"channel_type": arguments.channel_type, "before": arguments.before}
+    if job.get("channel_prefix"):
+        limits["channel_prefix"] = arguments.channel_prefix
+    for name, given in limits.items():
+        reason = f"--{name.replace('_', '-')} must be given as the certificate has it in job.{name}"
+        require(job.get(name) == given, reason, OtherNames)
 
     digest = hashlib.sha256("".join(line + "\n" for line in [salt, *names]).encode()).hexdigest()
     reason = "the job was for other names, or the salt is that of another job"
@@ -286,13 +303,13 @@ def check(arguments, names):
     check_form(document, subject, is_job)
     check_signatures(document)
 
-    slots = check_slots(document, subject["slots"] if is_job else 1)
+    slots = check_slots(document, subject["slot_count"] if is_job else 1)
     if is_job:
         check_total(document, slots)
     else:
         require("total" not in document, "the certificate of a delete has no 'total'")
 
-    if names:
+    if names or arguments.channel_type is not None or arguments.before:
         check_names(subject if is_job else None, names, arguments)
     replicas = check_keys(document, slots, read_keys(keys.decode(errors="replace"), subject["cluster"]))
     print_valid(
@@ -301,7 +318,7 @@ def check(arguments, names):
 
 
 def print_valid(document, names, signers):
-    if document.get("total", {}).get("messages") == 0:
+    if document.get("total", {}).get("message_count") == 0:
         print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
     print(f"VALID: {signers} have signed what follows.")
     if names:
@@ -333,6 +350,8 @@ def main():
     users.add_argument("--from-uids", action=Once, metavar="FILE", help="its users, one in each line")
     parser.add_argument("--channel-id", action=Once, help="the channel that it has erased")
     parser.add_argument("--channel-prefix", action=Once, help="the prefix of the channels that it has erased")
+    parser.add_argument("--channel-type", action=Once, type=int, help="the type of channels that it was limited to")
+    parser.add_argument("--before", action=Once, type=fixed_time, help="the time that it was limited to")
     arguments = parser.parse_args()
 
     sys.stdout.reconfigure(errors="backslashreplace")

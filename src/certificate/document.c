@@ -116,7 +116,7 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
         put_count(out, "replaced_version", record->origin.replaced_version);
 
     put_count(out, "deleted_count", record->deleted_count);
-    put_count(out, "already_deleted", record->already_deleted);
+    put_count(out, "already_deleted_count", record->already_deleted);
     put_time(out, "deleted_at", record->deleted_at_ms);
     jwrite_texts(out, delete_origin_given(&record->origin)); /* "operator" and "reason" */
     jwrite_member_string(out, "request_id", record->origin.request_id);
@@ -169,7 +169,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
 
     /* The document has a salted hash of the names instead. Whoever has the salt can check names against it. */
     jwrite_member_string(out, "names_hash", job->selection.names_hash);
-    jwrite_member_u64(out, "slots", job->slots_count);
+    jwrite_member_u64(out, "slot_count", job->slots_count);
     buf_put_u8(out, '}');
 }
 
@@ -224,8 +224,8 @@ static void put_consumers(struct buf *out, const struct certificate *certificate
 
     jwrite_key(out, "consumers");
     buf_put_u8(out, '{');
-    jwrite_member_u64(out, "confirmed", certificate->consumers_confirmed);
-    jwrite_member_u64(out, "pending", certificate->consumers_pending);
+    jwrite_member_u64(out, "confirmed_count", certificate->consumers_confirmed);
+    jwrite_member_u64(out, "pending_count", certificate->consumers_pending);
     buf_put_u8(out, '}');
 }
 
@@ -252,7 +252,7 @@ static void append_member(const struct certificate_statement *statement, struct 
     if (statement->job != NULL)
         put_slots(out, statement);
     else
-        jwrite_member_u64(out, "voters", statement->slots[0].voters);
+        jwrite_member_u64(out, "voter_count", statement->slots[0].voters);
     buf_put_u8(out, '}');
 }
 
@@ -318,8 +318,8 @@ void document_append_total(const struct certificate *certificate, struct buf *ou
     struct certificate_total total = certificate_sum(certificate);
 
     buf_put_u8(out, '{');
-    jwrite_member_u64(out, "messages", total.messages);
-    jwrite_member_u64(out, "deletes", total.deletes);
+    jwrite_member_u64(out, "message_count", total.messages);
+    jwrite_member_u64(out, "delete_count", total.deletes);
     put_time(out, "began_at", total.began_ms);
     put_time(out, "ended_at", total.ended_ms);
     put_time(out, "purged_at", total.purged_ms);

@@ -137,7 +137,7 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     read_seqs(get_text(object, "seqs"), arena, record);
 
     record->deleted_count = get_count(object, "deleted_count");
-    record->already_deleted = get_count(object, "already_deleted");
+    record->already_deleted = get_count(object, "already_deleted_count");
     record->origin.replaced_version = get_count(object, "replaced_version"); /* 0 unless the record is an edit */
     record->deleted_at_ms = get_time(object, "deleted_at");
     read_texts_into(object, delete_origin_texts(&record->origin)); /* "request_id", "operator" and "reason" */
@@ -176,7 +176,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
 
     job->has_blocked = get_bool(object, "block"); /* whether the job has barred its user from sending */
     uint64_t slots = 0;
-    (void)canonical_get_number(find_field(object, "slots"), &slots);
+    (void)canonical_get_number(find_field(object, "slot_count"), &slots);
     job->slots_count = (uint32_t)MIN(slots, UINT32_MAX); /* the caller refuses 0 and more than SLOTS_MAX */
     return job;
 }
@@ -319,7 +319,7 @@ static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue
                                 struct certificate_statement *statement)
 {
     uint64_t voters;
-    if (!canonical_get_number(find_field(member, "voters"), &voters))
+    if (!canonical_get_number(find_field(member, "voter_count"), &voters))
         return false;
 
     /* The verifier uses the slot number as an array index, and a forged document can have any number. The modulo keeps
@@ -340,7 +340,7 @@ static bool read_part(const struct jvalue *document, const struct jvalue *item, 
                       struct certificate_part *part)
 {
     /* An item has "member", "public_key" and "signature". "member" has "node", "incarnation", "build", and "slots" or
-     * "voters". No other field is allowed, because it could carry a text that only one node has signed. */
+     * "voter_count". No other field is allowed, because it could carry a text that only one node has signed. */
     enum { ITEM_FIELDS = 3, MEMBER_FIELDS = 4 };
     const struct jvalue *member = find_field(item, "member");
     if (!is_object_of_size(item, ITEM_FIELDS) || !is_object_of_size(member, MEMBER_FIELDS))
@@ -389,13 +389,13 @@ static enum err read_parts(const struct jvalue *document, const struct certifica
  * missing if there are none, and null if they are unknown. Returns false if it has the wrong form. */
 static bool read_consumers(const struct jvalue *counts, struct certificate *certificate)
 {
-    enum { CONSUMERS_FIELDS = 2 }; /* "confirmed" and "pending" */
+    enum { CONSUMERS_FIELDS = 2 }; /* "confirmed_count" and "pending_count" */
     certificate->are_consumers_unknown = has_kind(counts, JVALUE_NULL);
     if (counts == NULL || certificate->are_consumers_unknown)
         return true;
     return is_object_of_size(counts, CONSUMERS_FIELDS) &&
-           canonical_get_number(find_field(counts, "confirmed"), &certificate->consumers_confirmed) &&
-           canonical_get_number(find_field(counts, "pending"), &certificate->consumers_pending);
+           canonical_get_number(find_field(counts, "confirmed_count"), &certificate->consumers_confirmed) &&
+           canonical_get_number(find_field(counts, "pending_count"), &certificate->consumers_pending);
 }
 
 enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret, struct why *why)

@@ -70,7 +70,7 @@ const struct ctl_command ctl_commands[] = {
     {"certificate get", "DELETE_ID|JOB_ID", 1, 1, " ",
      "write the certificate of a delete or a job; all nodes must have purged its messages",
      ctl_run_certificate_get, false},
-    {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-id channel-prefix verbose ",
+    {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-type channel-id channel-prefix before verbose ",
      "check a certificate of erasure without a server, and say what it means", ctl_run_certificate_verify, false},
     {"key list", "", 0, 0, " ",
      "list the public keys with which the nodes sign certificates of erasure; append them to your file of keys whenever the nodes change",

@@ -39,6 +39,8 @@ const struct ctl_flag_text ctl_flag_texts[] = {
     {"consumer set", "cursor", "confirm all changes up to this cursor, from 'changes'"},
     {"certificate verify", "from-uid", "check that the erasure was for this user"},
     {"certificate verify", "from-uids", "check that the erasure was for the users in FILE, one in each line"},
+    {"certificate verify", "channel-type", "check that the erasure was for channels of this type"},
+    {"certificate verify", "before", "check that the erasure was for the messages older than TIME"},
     {"certificate verify", "channel-id", "check that the erasure was for channels with this id"},
     {"certificate verify", "channel-prefix", "check that the erasure was for channels with this prefix"},
     {"erase-drill", "wait", "wait at most TIME for each step (default: 5m)"},

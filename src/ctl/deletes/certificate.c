@@ -24,6 +24,7 @@
 #include "sys/file.h"
 #include "text/jvalue.h"
 #include "text/jwrite.h"
+#include "text/times.h"
 
 enum { KEYS_MAX_BYTES = 64 * 1024 * 1024, SALT_FILE_MAX_BYTES = 4096 };
 
@@ -175,9 +176,8 @@ static bool has_line_end(const char *name)
 }
 
 /* Puts the user and channel names of the command line into *ret. The caller hashes them, and compares the result with
- * the hash in `job`, the job that the certificate describes. */
-static int read_given_names(struct ctl *ctl, const struct certificate_job *job, struct arena *arena,
-                            struct selection *ret)
+ * the hash in the certificate. */
+static int read_given_names(struct ctl *ctl, struct arena *arena, struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
     /* Newlines separate the names that are hashed, so a name with one could pass for two names. */
@@ -196,12 +196,38 @@ static int read_given_names(struct ctl *ctl, const struct certificate_job *job, 
         users = json_object_get(selector, "from_uid");
     ret->from_uid = arena_copy(arena, join_users(users, arena));
     ret->channel_id = flags->channel_id == NULL ? BYTES_NONE : bytes_of_string(flags->channel_id);
-
-    /* Some certificates show the channel prefix as plain text. The user then need not give it again. */
-    ret->channel_prefix =
-        flags->channel_prefix == NULL ? job->selection.channel_prefix : bytes_of_string(flags->channel_prefix);
+    ret->channel_prefix = flags->channel_prefix == NULL ? BYTES_NONE : bytes_of_string(flags->channel_prefix);
     json_decref(selector);
     return CTL_OK;
+}
+
+/* Sets the conditions of the command line that are not hashed. */
+static int read_given_limits(const struct ctl_flags *flags, struct selection *ret)
+{
+    if (flags->has_channel_type)
+        ret->channel_type = type_filter_of((int)flags->channel_type);
+    if (flags->before == NULL)
+        return CTL_OK;
+
+    if (flags->before[0] == '-' || !times_parse(bytes_of_string(flags->before), /* now_ms */ 0, &ret->before_ms))
+        return ctl_fail(CTL_USAGE, "--before must be a fixed time: RFC 3339, or milliseconds since 1970");
+    ret->before_ms = MAX(ret->before_ms, 1); /* as a job records it, because 0 means no condition */
+    return CTL_OK;
+}
+
+/* Returns why a job was not for exactly the given conditions, or NULL if it was. */
+static const char *find_difference(const struct selection *job, const struct selection *given, const char *salt,
+                                   struct arena *arena)
+{
+    if (type_filter_get(job->channel_type) != type_filter_get(given->channel_type))
+        return "--channel-type must be given as the certificate has it in job.channel_type";
+    if (job->before_ms != given->before_ms)
+        return "--before must be given as the certificate has it in job.before";
+    if (job->channel_prefix.len > 0 && !bytes_is_equal(job->channel_prefix, given->channel_prefix))
+        return "--channel-prefix must be given as the certificate has it in job.channel_prefix";
+    if (!bytes_is_equal(certificate_hash_names(salt, given, arena), job->names_hash))
+        return "the job was for other names, or the salt is that of another job";
+    return NULL;
 }
 
 /* Gets the salt from --salt, or else from the file PATH.salt, where `path` names the certificate file. Fails if there
@@ -276,9 +302,9 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
 {
     const struct ctl_flags *flags = &ctl->flags;
     bool has_users = flags->from_uid != NULL || flags->users_file != NULL;
-    bool has_channels = flags->channel_id != NULL || flags->channel_prefix != NULL;
-    /* The check is optional. The user asks for it by giving a salt or a name. */
-    if (flags->salt == NULL && !has_users && !has_channels)
+    bool has_channels = flags->channel_id != NULL || flags->channel_prefix != NULL || flags->has_channel_type;
+    /* The check is optional. The user asks for it by giving a salt or a condition. */
+    if (flags->salt == NULL && !has_users && !has_channels && flags->before == NULL)
         return CTL_OK;
 
     const struct certificate_job *job = finding->certificate.parts[0].statement.job;
@@ -292,14 +318,16 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
     struct buf salt = BUF_INIT;
     int code = find_salt(ctl, path, &salt);
     if (code == CTL_OK)
-        code = read_given_names(ctl, job, arena, given_names);
+        code = read_given_names(ctl, arena, given_names);
+    if (code == CTL_OK)
+        code = read_given_limits(flags, given_names);
 
     if (code == CTL_OK) {
-        if (bytes_is_equal(certificate_hash_names(buf_string(&salt), given_names, arena), job->selection.names_hash))
+        const char *difference = find_difference(&job->selection, given_names, buf_string(&salt), arena);
+        if (difference == NULL)
             finding->matched_names = given_names;
         else
-            set_verdict(finding, VERDICT_OTHER_NAMES,
-                        "the job was for other names, or the salt is that of another job");
+            set_verdict(finding, VERDICT_OTHER_NAMES, difference);
     }
 
     buf_done(&salt);

@@ -78,7 +78,7 @@ def run(context):
         began = time.monotonic()
         job, document = erase(context, first, "ann")
         seconds = time.monotonic() - began
-        expect(json.loads(document)["total"]["messages"] == CHANNELS, "not all her messages were erased")
+        expect(json.loads(document)["total"]["message_count"] == CHANNELS, "not all her messages were erased")
         refused = statuses.count(412)
         wait_until(lambda: statuses.count(412) >= refused + 3, PATIENCE, "more requests are refused")
         expect_same(first, job, document)

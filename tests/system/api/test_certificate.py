@@ -51,7 +51,7 @@ def test_an_erasure_certifies_earlier_deletes_if_its_slot_has_no_others(_daemon)
 def certified(client, delete_id):
     """What the certificate says about the delete, when it is purged"""
     found = client.get(f"/v1/deletes/{delete_id}/certificate?wait=40s", expect=200).json["delete"]
-    return found["seqs"], found["deleted_count"], found["already_deleted"]
+    return found["seqs"], found["deleted_count"], found["already_deleted_count"]
 
 
 def test_one_certificate_for_a_long_request(daemon):
@@ -98,11 +98,11 @@ def test_certificate_of_a_job(daemon):
     reply = client.get(f"{job}/certificate?wait=45s")
     found = reply.json
     equal(
-        (reply.status, found["job"]["operator"], found["job"]["reason"], found["total"]["messages"]),
+        (reply.status, found["job"]["operator"], found["job"]["reason"], found["total"]["message_count"]),
         (200, "o", "r", 20),
     )
     equal([part["member"]["node"] for part in found["members"]], [1])
-    equal(len(found["members"][0]["member"]["slots"].split()), found["job"]["slots"])
+    equal(len(found["members"][0]["member"]["slots"].split()), found["job"]["slot_count"])
     check(b"certified" not in reply.body and salt.encode() not in reply.body + client.get(job).body, reply.body)
     equal(found["job"]["names_hash"], hashlib.sha256(f"{salt}\nfrom_uid=certified\n".encode()).hexdigest())
     client.get("/v1/jobs/delete-0123456789abcdef/certificate", expect=404)

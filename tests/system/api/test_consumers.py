@@ -82,7 +82,7 @@ def test_a_consumer_confirms_a_delete(_daemon):
         put(client, "search", cursor=follow(daemon, "search", f"slots={slot}"))
         equal(put(client, "search", cursor=old)["state"], "confirmed")  # a late request changes nothing
         equal(states(client.get(status, expect=200).json), ({"rooms": "pending", "search": "confirmed"}, False))
-        equal(certified(client, status), {"confirmed": 1, "pending": 1})
+        equal(certified(client, status), {"confirmed_count": 1, "pending_count": 1})
 
         # A cursor or a request with another filter confirms nothing.
         put(client, "rooms", 400, cursor=cursor_now(daemon), **rooms)
@@ -163,10 +163,10 @@ def test_a_consumer_confirms_a_job(_daemon):
         equal(
             states(client.get(f"{job}?wait_for=confirmed&wait=120ms", expect=200).json), ({"search": "pending"}, False)
         )
-        equal(certified(client, job), {"confirmed": 0, "pending": 1})
+        equal(certified(client, job), {"confirmed_count": 0, "pending_count": 1})
         put(client, "search", cursor=follow(daemon, "search"))
         equal(states(client.get(f"{job}?wait_for=confirmed", expect=200).json), ({"search": "confirmed"}, True))
-        equal(certified(client, job), {"confirmed": 1, "pending": 0})
+        equal(certified(client, job), {"confirmed_count": 1, "pending_count": 0})
         client.get(f"{job}?wait_for=applied", expect=400)
         client.get("/v1/jobs/1-1-1?wait_for=confirmed", expect=400)
 
@@ -207,7 +207,10 @@ def test_a_job_without_names_concerns_the_consumers_of_its_token(_daemon):
         cursor = follow(it.daemon, "mine", "channel_type=2&channel_prefix=room-", it.tokens["part"])
         it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
         equal([status(path) for path in paths], [({"mine": "confirmed"}, True)] * 4)
-        equal(it.ask("part", "GET", f"{paths[1]}/certificate").json["consumers"], {"confirmed": 1, "pending": 0})
+        equal(
+            it.ask("part", "GET", f"{paths[1]}/certificate").json["consumers"],
+            {"confirmed_count": 1, "pending_count": 0},
+        )
 
         equal([status(path) for path in whole], [({"mine": "confirmed"}, True)] * 2)
 
@@ -254,7 +257,7 @@ def test_a_job_waits_only_for_consumers_that_can_have_its_messages(_daemon):
         """The status, the certificate and the list of open jobs must agree."""
         found, is_confirmed = states(it.ask("all", "GET", path, expect=200).json)
         equal(({name for name in found if found[name] == "pending"}, is_confirmed), (names, not names), path)
-        equal(certificate_of(path).get("consumers", {}).get("pending", 0), len(names), path)
+        equal(certificate_of(path).get("consumers", {}).get("pending_count", 0), len(names), path)
         if path.startswith("/v1/jobs/"):
             listed = it.ask("all", "GET", "/v1/jobs?state=open", expect=200).json["jobs"]
             equal(path in [f"/v1/jobs/{job['id']}" for job in listed], bool(names), path)

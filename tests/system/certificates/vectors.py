@@ -124,7 +124,7 @@ class Vectors:
             model["slots"] = " ".join(slots[slot] for slot in sorted(slots, key=int))
 
         forgery.set("members", [{"member": model | {"node": node}} for node in (1, 2, 3)])
-        return forgery.set("consumers", {"confirmed": 0, "pending": 1}).signed_by(1, 2, 3)
+        return forgery.set("consumers", {"confirmed_count": 0, "pending_count": 1}).signed_by(1, 2, 3)
 
 
 def add_true_ones(vectors):
@@ -135,20 +135,37 @@ def add_true_ones(vectors):
     vectors.add("valid", "two-of-three", vectors.copy_of("job").keep(1, 2).signed_by(1, 2))
     vectors.add("valid", "unknown-consumers", vectors.copy_of("job").set("consumers", None).signed_by(1))
     odd = vectors.copy_of("delete").set("delete.reason", "\x01\b\t\n\f\r\x1f\x7f\x80")
-    vectors.add("valid", "control-characters", odd.set("delete.already_deleted", str(2**62)).signed_by(1, 2, 3))
+    vectors.add("valid", "control-characters", odd.set("delete.already_deleted_count", str(2**62)).signed_by(1, 2, 3))
 
     vectors.section("Names")
     for verdict, name, names in (
         ("valid", "job", "--from-uid ann"),
         ("valid", "two-users", "--from-uids two-users.txt"),
-        ("valid", "channel", "--channel-id private-dora"),
-        ("valid", "prefix", "--from-uid eve --channel-prefix team-"),
+        ("valid", "channel", "--channel-type 2 --channel-id private-dora"),
         ("other-names", "job", "--from-uid Ann"),
         ("other-names", "job", "--from-uid ann --channel-prefix room-"),
         ("other-names", "two-users", "--from-uid bob"),
         ("other-names", "delete", "--from-uid carl"),
     ):
         vectors.expect(verdict, f"{name}.json", names=names)
+
+
+def limits_of_prefix(vectors):
+    before = json.loads(vectors.read("prefix.json"))["job"]["before"]
+    return ["--channel-type 2", "--channel-prefix team-", f"--before {before}"]
+
+
+def add_limits(vectors):
+    vectors.section("Limits. Each one that an erasure had must be given, and no other")
+    limits = limits_of_prefix(vectors)
+    vectors.expect("valid", "prefix.json", names=" ".join(["--from-uid eve", *limits]))
+    vectors.expect("other-names", "prefix.json", names="--from-uid eve")
+    for limit in limits:
+        others = [other for other in limits if other != limit]
+        vectors.expect("other-names", "prefix.json", names=" ".join(["--from-uid eve", *others]))
+        vectors.expect("other-names", "job.json", names=f"--from-uid ann {limit}")
+    vectors.expect("other-names", "channel.json", names="--channel-type 3 --channel-id private-dora")
+    vectors.expect("no-verdict", "prefix.json", names="--from-uid eve --before=-1h")
 
 
 def add_lists_of_users(vectors):
@@ -172,9 +189,10 @@ def add_salts(vectors):
     for verdict, name, content, names in (
         ("valid", "salt-from-windows", "\ufeff" + salt.replace("\n", "\r\n\r\n"), "--from-uid eve"),
         ("other-names", "salt-of-another-job", vectors.read("job.json.salt"), "--from-uid eve"),
-        ("no-verdict", "salt-with-a-user", salt + "from_uid=eve\n", "--channel-prefix team-"),
+        ("no-verdict", "salt-with-a-user", salt + "from_uid=eve\n", ""),
     ):
         vectors.write(f"{name}.json.salt", content)
+        names = " ".join([*names.split(), *limits_of_prefix(vectors)])
         vectors.expect(verdict, vectors.write(f"{name}.json", vectors.read("prefix.json")), names=names)
     vectors.expect("no-verdict", "job.json", names="--from-uid eve --from-uid ann")
 
@@ -233,9 +251,9 @@ def add_changes_without_a_key(vectors):
     text = vectors.read("job.json")
     for name, content in (
         ("changed-reason", text.replace("schung", "schunk")),
-        ("changed-consumers", vectors.copy_of("job").set("consumers.pending", 0)),
-        ("name-twice", text.replace("{", '{"total": {"messages": 5000},', 1)),
-        ("fraction", text.replace('"messages": 12', '"messages": 12.5')),
+        ("changed-consumers", vectors.copy_of("job").set("consumers.pending_count", 0)),
+        ("name-twice", text.replace("{", '{"total": {"message_count": 5000},', 1)),
+        ("fraction", text.replace('"message_count": 12', '"message_count": 12.5')),
         ("half-a-character", text.replace("schung", "\\ud83d")),
         ("cut-off", text[: len(text) // 2]),
         ("error-reply", '{"code": "conflict", "status": 409}'),
@@ -257,12 +275,12 @@ def add_forgeries_with_one_key(vectors):
 
     vectors.section("Changed and signed again with the key of node 1")
     for name, forgery in (
-        ("total-count", job().set("total.messages", 5000)),
+        ("total-count", job().set("total.message_count", 5000)),
         ("total-date", job().set("total.purged_at", EARLY)),
         ("total-with-more", job().set("total.note", "and all backups")),
         ("total-missing", job().remove("total")),
-        ("total-of-a-delete", delete().set("total", {"messages": 5000})),
-        ("own-slots", job().set_slots(1, messages=100).set("total.messages", 300)),
+        ("total-of-a-delete", delete().set("total", {"message_count": 5000})),
+        ("own-slots", job().set_slots(1, messages=100).set("total.message_count", 300)),
         ("delete-date", delete().set("delete.purged_at", EARLY)),
         ("names-hash", job().set("job.names_hash", "0" * 64)),
         ("claim", job().set("claim", "All backups were erased too.")),
@@ -271,7 +289,7 @@ def add_forgeries_with_one_key(vectors):
         ("new-field-of-an-item", job().set("members.0.note", "All backups were erased too.")),
         ("new-field-of-a-member", job().set("1.note", "All backups were erased too.")),
         ("new-field-of-consumers", job().set("consumers.note", "All have confirmed.")),
-        ("voters-as-text", delete().set("1.voters", "3")),
+        ("voters-as-text", delete().set("1.voter_count", "3")),
         ("alone", job().keep(1)),
         ("alone-for-a-delete", delete().keep(1)),
         ("node-twice", job().keep(1, 1)),
@@ -288,7 +306,7 @@ def add_forgeries_with_one_key(vectors):
     vectors.section("Consistent, but fewer keys than a majority have signed")
     for name, forgery in (
         ("only-voter", job().keep(1).set_slots(1, voters=1).signed_by(1)),
-        ("only-voter-of-a-delete", delete().keep(1).set("1.voters", 1).signed_by(1)),
+        ("only-voter-of-a-delete", delete().keep(1).set("1.voter_count", 1).signed_by(1)),
         ("one-key-for-two-nodes", job().keep(1, 2).signed_by(1, 2, key=1)),
         ("one-key-and-an-own", job().keep(1, 2).signed_by(2, key="own").signed_by(1)),
         ("old-and-new-key-of-db3", job().keep(3, 4).signed_by(3, 4)),
@@ -315,6 +333,7 @@ def make(folder):
 
         vectors = Vectors(folder, keys)
         add_true_ones(vectors)
+        add_limits(vectors)
         add_lists_of_users(vectors)
         add_salts(vectors)
         add_spellings(vectors)

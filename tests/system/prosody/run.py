@@ -120,7 +120,8 @@ def test_deleting_an_account_erases_the_person_through_a_kill(site):
     keys = site.folder / "keys.txt"
     keys.write_text(site.ctl("key", "list"))
     archives, sent = erasure_files(prosody, "*.json")
-    check("VALID" in site.ctl("certificate", "verify", sent, "--keys", keys, "--from-uid", ANN), "no valid certificate")
+    names = "--from-uid", ANN, "--channel-type", "7", "--channel-prefix", f"xmpp/{prosody.folder.name}/"
+    check("VALID" in site.ctl("certificate", "verify", sent, "--keys", keys, *names), "no valid certificate")
     check(
         "VALID"
         in site.ctl(
@@ -129,6 +130,7 @@ def test_deleting_an_account_erases_the_person_through_a_kill(site):
             archives,
             "--keys",
             keys,
+            "--channel-type=7",
             "--channel-prefix",
             f"xmpp/{prosody.folder.name}/{HOST}/ann/",
         ),

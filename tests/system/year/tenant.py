@@ -481,7 +481,8 @@ class Tenant:
         scope = {"prefix": self.prefix} if self.is_limited else {}
         job = self.app("start_delete", user, **scope, erase=True, forget_channels=True, block=block)
         erasure = Erasure("job", job["job_id"], [user], job["salt"], user=user, is_blocked=block)
-        erasure.names = ("--from-uid", user, *(("--channel-prefix", f"{self.name}-") if self.is_limited else ()))
+        limits = "--channel-type", self.prefix.partition("/")[0], "--channel-prefix", f"{self.name}-"
+        erasure.names = ("--from-uid", user, *(limits if self.is_limited else ()))
         erasure.rooms = (direct.channel,) if direct else ()
 
         kept = 0
@@ -639,7 +640,7 @@ class Tenant:
 
         job = self.app("start_delete", channel=room.channel, erase=True, forget_channels=True)
         marks = [room.channel.partition("chat-")[2], *room.remove(room.messages)]
-        names = "--channel-id", room.channel.partition("/")[2]
+        names = "--channel-type", room.channel.partition("/")[0], "--channel-id", room.channel.partition("/")[2]
         self.erasures.append(Erasure("job", job["job_id"], marks, job["salt"], names, rooms=(room.channel,)))
         self.until(lambda: not self.app("history", room.channel), f"{room.channel} is empty")
         self.imported = None

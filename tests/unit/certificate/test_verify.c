@@ -388,7 +388,7 @@ static void expect_forgery(const char *old, const char *new, const char *error)
 START_TEST(an_issuer_cannot_change_the_total)
 {
     const char *error = "'total' does not follow from what the members have signed";
-    expect_forgery("\"messages\": 2514", "\"messages\": 5000", error);
+    expect_forgery("\"message_count\": 2514", "\"message_count\": 5000", error);
     expect_forgery("\"purged_at\": \"2025", "\"purged_at\": \"2020", error);
     expect_forgery("\"total\": {", "\"total\": {\"note\": \"and backups\",", error);
 }
@@ -399,7 +399,7 @@ START_TEST(an_issuer_cannot_add_a_text)
     expect_forgery("\"claim\"", "\"note\": \"and backups\", \"claim\"", "the signature of node 1 is not valid");
     expect_forgery("Backups that", "No backups that", "the signature of node 1 is not valid");
     expect_forgery("\"member\"", "\"note\": 1, \"member\"", "item 1 of 'members' has the wrong form");
-    expect_forgery("\"pending\"", "\"note\": 1, \"pending\"", "'consumers' has the wrong form");
+    expect_forgery("\"pending_count\"", "\"note\": 1, \"pending_count\"", "'consumers' has the wrong form");
 }
 END_TEST
 
@@ -412,7 +412,7 @@ START_TEST(a_count_above_2_53_is_not_rounded)
     sample.record.already_deleted = CANONICAL_NUMBER_MAX + 2;
     sample_write(&sample, &document);
     ck_assert_ptr_nonnull(strstr(buf_string(&document), "\"deleted_count\": 9007199254740991,"));
-    ck_assert_ptr_nonnull(strstr(buf_string(&document), "\"already_deleted\": \"9007199254740993\","));
+    ck_assert_ptr_nonnull(strstr(buf_string(&document), "\"already_deleted_count\": \"9007199254740993\","));
 
     struct arena arena;
     struct certificate found;
@@ -587,7 +587,7 @@ START_TEST(the_issuer_signs_the_consumers)
     sample_issue(&sample, 2, &document);
     ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), OK);
     ck_assert(read.consumers_confirmed == 3 && read.consumers_pending == 1);
-    memcpy(strstr(buf_string(&document), "\"pending\": 1"), "\"pending\": 0", 12);
+    memcpy(strstr(buf_string(&document), "\"pending_count\": 1"), "\"pending_count\": 0", 18);
     ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), ERR_BAD_FORMAT);
     sample.certificate.are_consumers_unknown = true;
     sample_write(&sample, &document);

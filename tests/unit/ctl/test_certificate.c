@@ -15,6 +15,7 @@
 #define VALID_JOB "tests/fuzz/corpus/certificate/valid_job"
 #define FORGED "tests/system/certificates/stored/total-date.json"
 #define SALT "00112233445566778899aabbccddeeff" /* of that job */
+#define LIMITS "--channel-type=0", "--channel-prefix=room-"
 #define CLUSTER "0123456789abcdef"
 #define KEY "MCowBQYDK2VwAyEAIQXB8vodMD/qasB+OhJLdujqUzUdaLvc7n173irZhkY="
 
@@ -129,7 +130,7 @@ START_TEST(keys_and_salt_may_have_windows_line_ends)
     ck_assert_int_eq(file_write_atomic(path, buf_bytes(&document), 0600, NULL), OK);
     ck_assert_int_eq(file_write_atomic(salt_path, bytes_of_string(SALT "\r\n"), 0600, NULL), OK);
     buf_done(&document);
-    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", path, "--from-uid", "ann"), CTL_UNPROVEN);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", path, LIMITS, "--from-uid", "ann"), CTL_UNPROVEN);
     ck_assert(probe_said(&probe, "Whose:       ann\n"));
 }
 END_TEST
@@ -184,10 +185,10 @@ END_TEST
 START_TEST(verify_checks_the_names_of_a_job)
 {
     struct probe probe = {.rows = {{NULL}}};
-    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "ann"),
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, LIMITS, "--salt", SALT, "--from-uid", "ann"),
                      CTL_UNPROVEN);
     ck_assert(probe_said(&probe, "Whose:       ann\n"));
-    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "anne"),
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, LIMITS, "--salt", SALT, "--from-uid", "anne"),
                      CTL_REFUSED);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "M\xfcller"),
                      CTL_USAGE);
@@ -197,7 +198,7 @@ START_TEST(verify_checks_the_names_of_a_job)
     ck_assert_int_eq(
         PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "eve", "--from-uid", "ann"),
         CTL_USAGE);
-    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT), CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, LIMITS, "--salt", SALT), CTL_REFUSED);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID, "--salt", SALT, "--from-uid", "ann"), CTL_REFUSED);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--from-uid", "ann"), CTL_USAGE);
 }

@@ -106,7 +106,7 @@ START_TEST(erase_continues_its_job)
 {
     struct buf salt = BUF_INIT, salt_path = BUF_INIT, document = BUF_INIT;
     char *path = certificate_path();
-#define ERASE "erase", "ann", "--channel-prefix", "room-", "--yes", "--file", path
+#define ERASE "erase", "ann", "--channel-type=0", "--channel-prefix=room-", "--yes", "--file", path
     struct probe unknown = {.rows = {{"POST /v1/messages:delete ", "{\"code\":\"outcome_unknown\"}", 504}}};
     ck_assert_int_eq(PROBE(&unknown, ERASE), CTL_UNKNOWN);
     ck_assert(probe_told(&unknown, "repeat this command"));
@@ -143,7 +143,9 @@ START_TEST(erase_continues_its_job)
     ck_assert_msg(PROBE(&probe, ERASE) == CTL_OK, "%s", probe.err);
     ck_assert_msg(probe_told(&probe, "after the job began, and remain: 12 messages of ann"), "%s", probe.err);
     ck_assert(probe_said(&probe, "VALID: 2,514 messages were erased from all nodes.\n\nWhose:       ann\n"));
-    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", path, "--from-uid", "bob"), CTL_REFUSED);
+    ck_assert_int_eq(
+        PROBE(&probe, "certificate", "verify", path, "--channel-type=0", "--channel-prefix=room-", "--from-uid", "bob"),
+        CTL_REFUSED);
     ck_assert_int_eq(PROBE(&probe, ERASE), CTL_LOCAL_ERROR); /* it replaces no certificate */
 #undef ERASE
     buf_done(&salt);
