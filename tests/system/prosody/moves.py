@@ -54,6 +54,17 @@ def write_sql_archive(prosody, items):
         )
 
 
+def forget_the_end(prosody):
+    """As if the import had been killed after its last message."""
+    for note in prosody.data.glob("*/lethe_imports.dat"):
+        note.unlink()
+
+
+def check_refused(prosody, source, reason="after a deletion or an export"):
+    code, output = copy(prosody, "import", source)
+    check(code == 1 and reason in output and "copied" not in output, output)
+
+
 def left_out(output):
     return re.findall(r"LEFT OUT: (.*)", output)
 
@@ -96,6 +107,7 @@ def test_an_import_goes_on_after_a_damaged_row(site):
         )
     code, output = copy(prosody, "import", "sql")
     check(code == 1 and "2 messages copied" in output and "the item number 2 of" in output, output)
+    forget_the_end(prosody)
 
     # The repair moves the import position of the last item.
     with contextlib.closing(sqlite3.connect(prosody.data / "db")) as database, database:
@@ -112,11 +124,9 @@ def test_an_import_reports_what_is_older_than_an_earlier_import(site):
     write_archive(prosody, HOST, "archive/ann", BOB, ages=[7200, 3600])
     check("1 messages copied" in copy(prosody, "import", "sql")[1], "the newer message was not copied")
 
-    for _ in range(2):
-        code, output = copy(prosody, "import", "internal")
-        equal((code, len(left_out(output))), (1, 1), output)
-        check(re.match(r"2 messages of \S*/ann/archive", left_out(output)[0]), output)
-    check("The import is complete" in copy(prosody, "import", "sql")[1], "a message that Lethe has is reported")
+    code, output = copy(prosody, "import", "internal")
+    equal((code, len(left_out(output))), (1, 1), output)
+    check(re.match(r"2 messages of \S*/ann/archive", left_out(output)[0]), output)
 
 
 def test_an_import_brings_back_no_message_whose_position_has_moved(site):
@@ -131,13 +141,15 @@ def test_an_import_brings_back_no_message_whose_position_has_moved(site):
     equal((code, site.channel(prosody, archive)["last_seq"]), (1, 2), output)
 
 
-def test_an_import_continues_an_archive_without_deletes(site):
+def test_an_import_can_be_resumed_until_it_is_complete(site):
     prosody, now = site.prosody(), int(time.time())
     items = [("first", now - 2, BOB, "a"), ("second", now - 1, BOB, "b")]
     for count in (1, 2):
+        forget_the_end(prosody)
         write_items(prosody, HOST, "archive/ann", items[:count])
         output = prosody.ctl("mod_storage_lethe", "import", "internal")
         check(f"1 messages copied, {count - 1} copied or erased before" in output, output)
+    check_refused(prosody, "internal", "is already imported")
 
 
 def chat(prosody, name, text):
@@ -146,42 +158,6 @@ def chat(prosody, name, text):
         user.join(ROOM)
         user.send(ROOM, text)
         user.send(BOB, text)
-
-
-def outdated_counts(output):
-    """{store: how many of its messages in Lethe the source has deleted or changed}"""
-    return {store: int(count) for count, store in re.findall(r"changes to (\d+) messages in the store '(.*?)'", output)}
-
-
-def test_an_import_reports_what_the_source_has_deleted_since_a_trial(site):
-    prosody = site.prosody(uses_lethe=False)
-    with prosody:
-        chat(prosody, "cy", "kept")
-        chat(prosody, "ann", "SECRET")
-    prosody.configure(site.options(prosody))
-    for _ in range(2):
-        prosody.ctl("mod_storage_lethe", "import", "internal")
-
-    # The server goes on with its old storage. A retraction changes a message, and keeps its key.
-    prosody.configure("")
-    with prosody, Client(prosody, "bob") as bob:
-        equal(bob.texts(), ["kept", "SECRET"], "the offline messages")
-        control(prosody, "delete", "ann")
-    (room_file,) = prosody.data.glob("*/muc_log/team.list")
-    room_file.write_text(room_file.read_text().replace("SECRET", "HIDDEN"))
-
-    prosody.configure(site.options(prosody))
-    code, output = copy(prosody, "import", "internal")
-    equal((code, outdated_counts(output)), (1, {"archive": 1, "offline": 2, "muc_log": 1}), output)
-
-
-def test_an_import_reports_a_message_that_differs_between_two_storages(site):
-    prosody, start = site.prosody(SQL_FILE), int(time.time()) - 60
-    write_sql_archive(prosody, [("retracted", start)])
-    write_items(prosody, HOST, "archive/ann", [("retracted", start, BOB, "SECRET")])
-    copy(prosody, "import", "internal")
-    code, output = copy(prosody, "import", "sql")
-    equal((code, outdated_counts(output)), (1, {"archive": 1}), output)
 
 
 def test_an_import_into_new_channels_needs_both_storages_again(site):
@@ -205,35 +181,14 @@ def test_an_import_finds_an_sql_database_that_no_option_names(site):
     check(code == 1 and "that 'sql' has in the store 'archive'" in output, output)
 
 
-def create_and_destroy(prosody, room):
-    with prosody, Client(prosody, "cy") as cy:
-        cy.join(room)
-        equal(error_of(cy.ask(destroy_xml(room))), None, "the error")
-
-
 def test_an_import_brings_back_no_destroyed_room(site):
     prosody = site.prosody()
-    create_and_destroy(prosody, f"brief@{ROOMS}")
-    equal(list(prosody.data.glob("*/lethe_imports/*")), [], "the notes of a server that has nothing to import")
-
     write_archive(prosody, ROOMS, "muc_log/team", "message<groupchat", ages=[3600])
-    create_and_destroy(prosody, ROOM)
-    prosody.ctl("mod_storage_lethe", "import", "internal")
+    with prosody, Client(prosody, "cy") as cy:
+        cy.join(ROOM)
+        equal(error_of(cy.ask(destroy_xml(ROOM))), None, "the error")
+    check_refused(prosody, "internal")
     equal(site.message_counts(prosody), {}, "the archives in Lethe")
-
-
-def test_an_import_reports_the_archive_of_a_name_that_is_used_again(site):
-    prosody = site.prosody()
-    with prosody:
-        with Client(prosody, "ann") as ann:
-            ann.send(BOB, "of the first account")
-        control(prosody, "delete", "ann")
-        wait_for_certificates(prosody, 2)
-        control(prosody, "register", "ann")
-
-    write_items(prosody, HOST, "archive/ann", [("later", time.time() + 2, BOB, "of the second account")])
-    code, output = copy(prosody, "import", "internal")
-    check(code == 1 and "has erased the accounts" in "".join(left_out(output)), output)
 
 
 def test_an_import_says_what_it_has_put_late(site):
@@ -271,35 +226,37 @@ def test_no_certificate_is_saved_while_a_store_is_elsewhere(site):
         wait_until(lambda: prosody.log().count("import or remove") == 2, PATIENCE, "both jobs miss the import")
     equal(erasure_files(prosody, "*.json"), [], "the certificates")
 
-    # The second import comes when no pending file names Ann any more. It cannot tell that the missing message in the
-    # room was hers, so it reports that message.
-    for omissions in (0, 1):
-        code, output = copy(prosody, "import", "internal")
-        equal((code != 0, len(left_out(output))), (omissions > 0, omissions), output)
-        with prosody, contextlib.closing(Client(prosody, "bob")) as bob:
-            wait_for_certificates(prosody, 2)
-            equal((bob.archived(), bob.archived(ROOM)), (["kept"], ["kept"]), "the archives")
-
-
-def test_no_later_import_brings_back_a_deleted_account(site):
-    """The old storage gets its messages after the certificates, as when a host was disabled or a file is repaired."""
-    prosody, hour_ago = site.prosody(), int(time.time()) - 3600
+    check_refused(prosody, "internal")
+    for folder in (*prosody.data.glob("*/archive2"), *prosody.data.glob("*/muc_log")):
+        shutil.rmtree(folder)
     with prosody:
-        control(prosody, "delete", "cy")
-        for action in ("delete", "register"):
-            control(prosody, action, "ann")
-        with Client(prosody, "ann") as ann:
-            ann.send(BOB, "new")
-        wait_for_certificates(prosody, 4)
+        wait_for_certificates(prosody, 2)
 
-    write_items(prosody, HOST, "archive/cy", [("to-him", hour_ago, BOB, "old")])
-    folder = write_items(prosody, HOST, "archive/ann", [("to-her", hour_ago, BOB, "old")])
-    write_items(prosody, HOST, "archive/bob", [("from-her", hour_ago, ANN, "old")])
-    bobs = folder / "archive/bob.list"
-    bobs.write_text(bobs.read_text().replace('"message", attr = {}', f'"message", attr = {{ from = "{ANN}/phone" }}'))
-    check("0 messages copied" in prosody.ctl("mod_storage_lethe", "import", "internal"), "a message is back")
-    equal(prosody.files_with(ANN), [bobs], "the files with her name")
-    equal(site.channel(prosody, f"{HOST}/cy/archive")["last_seq"], 0, "the last seq in the channel with Cy's name")
+
+def test_no_import_into_new_channels_brings_back_a_deleted_account(site):
+    prosody = site.prosody(uses_lethe=False)
+    with prosody:
+        chat(prosody, "ann", "SECRET")
+    prosody.configure(site.options(prosody))
+    prosody.ctl("mod_storage_lethe", "import", "internal")
+    with prosody:
+        control(prosody, "delete", "ann")
+        wait_for_certificates(prosody, 2)
+
+    prosody.configure(site.options(prosody) + f'lethe_channels = "7/xmpp/{prosody.folder.name}/new/"')
+    check_refused(prosody, "internal")
+
+    # The README names this way for an administrator who accepts that.
+    (prosody.data / "lethe-import-closed").unlink()
+    prosody.ctl("mod_storage_lethe", "import", "internal")
+
+
+def test_an_export_is_not_imported_again(site):
+    prosody = site.prosody()
+    with prosody:
+        chat(prosody, "cy", "hello")
+    prosody.ctl("mod_storage_lethe", "export", "internal")
+    check_refused(prosody, "internal")
 
 
 def test_an_import_names_the_storage_that_it_has_not_read(site):
@@ -338,12 +295,6 @@ def test_a_server_moves_out_with_what_its_users_can_read(site):
         shutil.rmtree(old_copies)
         for destination in ("internal", "internal", "sql", "sql"):
             check("The export is complete" in prosody.ctl("mod_storage_lethe", "export", destination), "not complete")
-
-    # The way back in adds nothing, also not what Lethe has deleted since.
-    site.cluster.node(1).insist("DELETE", site.channel_path(prosody, f"{ROOMS}/team/muc_log") + "/messages/1")
-    output = copy(prosody, "import", "sql")[1]
-    equal(set(re.findall(r"(\d+) messages copied", output)), {"0"}, output)
-    check(re.search(r"LEFT OUT: 1 messages of \S*/team/muc_log", output), output)
 
     equal(prosody.files_with("ERASED"), [], "the files with erased texts")
     for storage in ("internal", "sql"):

@@ -17,7 +17,7 @@ from tests.system.proxy.run import MAKE_CERTS
 from . import deletes, moves, reads, sessions
 from .client import Client
 from .history import compare_history
-from .moves import copy, write_archive
+from .moves import check_refused, write_archive
 from .server import HOST, ROOMS
 from .site import erasure_files, new_site, wait_for_certificates, wait_for_count, wait_for_log
 from .user import ROOM, Phone, User, complete
@@ -287,8 +287,7 @@ def test_an_existing_server_moves_its_archives(site):
             for name, count in ((f"{HOST}/bob/archive", 4), (f"{ROOMS}/team/muc_log", 3)):
                 wait_for_count(site, prosody, name, count)
             equal(readable_texts(prosody, "MOVED"), [], "her imported messages")
-            _, output = copy(prosody, "import", source)  # may report her erased messages in the room as left out
-            equal(re.findall(r"(\d+) messages copied", output), ["0", "0"], "what a second import copies")
+            check_refused(prosody, source)
             with User(prosody, "cy") as cy:
                 cy.join(history=1)
                 equal(cy.received, ["kept-room-2"], "the last message of the room")

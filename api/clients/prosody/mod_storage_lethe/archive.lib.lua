@@ -6,6 +6,7 @@ local Authors = module:require "authors"
 local Deletions = module:require "deletions"
 local Items = module:require "items"
 local Sends = module:require "sends"
+local Stores = module:require "stores"
 local View = module:require "view"
 
 local READ_AHEAD = 1000 -- items, for a query without a limit
@@ -181,13 +182,20 @@ function Archive:hand_over(channel)
     return ok and deleted or true
 end
 
+local function is_expiry(query)
+    return next(query) == "end" and next(query, "end") == nil
+end
+
 function Archive:delete_from(channel, query)
+    if not is_expiry(query) then -- what has expired would expire again
+        Stores.close_import()
+    end
     self.floors:delete(channel, query)
     return self:hand_over(channel)
 end
 
 function Archive:delete_from_all(query)
-    if next(query) == "end" and next(query, "end") == nil then
+    if is_expiry(query) then
         local deleted, refused = self.floors:expire(self.store, query["end"])
         return refused == 0 and deleted or true
     end
@@ -256,6 +264,7 @@ define_with_view("set", function(self, view, key, value, when, with)
     end
     local payload = Items.payload(channel, item.payload.key, value, when or item.when, with or item.with)
     payload.written_us = item.payload.written_us
+    Stores.close_import()
 
     -- Like a delete, a retraction holds whatever Lethe answers. It must not overtake an earlier one that still waits.
     if not item.is_changed then

@@ -19,7 +19,7 @@ local USAGE = [[
 Usage: prosodyctl mod_storage_lethe import FROM
        prosodyctl mod_storage_lethe export TO
 Copies the archives that the option 'storage' assigns to Lethe from or to another storage module, such as internal
-or sql. Stop Prosody first. The command can be repeated, and then copies only what is missing.]]
+or sql. Stop Prosody first. After a failure, repeat the command: it copies only what is missing.]]
 
 local function sorted_keys(map)
     local keys = {}
@@ -69,13 +69,17 @@ local function open_host(name, copier, other)
         Cluster.fail("bad-option", ("cannot load the storage module '%s' for %s"):format(other, name))
     end
 
-    -- Neither direction copies what is deleted and still waits for Lethe.
+    -- An export must not copy what is deleted and still waits for Lethe.
     host.floors:load()
     host.erasures:announce_all()
     return host
 end
 
--- Only a silent cluster or a refused token ends the copy, because all other archives would fail too.
+-- Whether all other archives would fail too.
+local function ends_copy(fault)
+    return type(fault) == "table" and (fault.code == "unavailable" or fault.code == "refused" or fault.status == 401)
+end
+
 local function copy_store(copier, report, host, store)
     local other, err = host.other:open(store, "archive")
     if not other or not other.users then
@@ -87,7 +91,7 @@ local function copy_store(copier, report, host, store)
     for _, owner in ipairs(sorted_keys(copier:begin_store(host, store, other))) do
         local channel = host.names:channel(owner, store)
         local ok, fault = pcall(copier.copy_archive, copier, channel, owner ~= "" and owner or nil)
-        if not ok and type(fault) == "table" and (fault.code == "unavailable" or fault.status == 401) then
+        if not ok and ends_copy(fault) then
             error(fault)
         elseif not ok then
             report:omit("the rest of %s: %s", channel.id, fault)
@@ -109,6 +113,7 @@ local function copy_all(direction, report, other)
         Cluster.fail("bad-option", "the option 'storage' of no host assigns a store to Lethe")
     end
 
+    copier:begin()
     for _, host in ipairs(hosts) do
         host.cluster:prepare()
         for _, store in ipairs(host.stores) do
@@ -135,7 +140,7 @@ return function(arguments)
     local report = Report.new()
     local ok, fault = pcall(copy_all, DIRECTIONS[action], report, other)
     if not ok then
-        print(("The %s has failed, and can be repeated: %s"):format(action, fault))
+        print(("The %s has failed: %s"):format(action, fault))
     elseif report.omissions > 0 then
         print(("The %s has copied everything but what the %d lines 'LEFT OUT' name."):format(action, report.omissions))
     else

@@ -23,11 +23,6 @@ function Deletions.record(sender, when)
     shared.deleted_at[sender] = math.max(shared.deleted_at[sender] or when, when)
 end
 
--- An iterator over the senders whose deletion this process knows.
-function Deletions.senders()
-    return pairs(shared.deleted_at)
-end
-
 function Deletions.has_had_owner(sender)
     return shared.deleted_at[sender] ~= nil
 end

@@ -337,18 +337,13 @@ end
 
 -- Returns true when the erasure is recorded, even if Lethe cannot be reached now. Otherwise returns nil and a code.
 function Erasures:begin(username)
+    Stores.close_import()
     local jid = username .. "@" .. self.host
     for _, channel in ipairs(self:own_channels(username)) do
         local ok, problem = Cluster.try(self.floors.clear, self.floors, channel, true)
         if not ok then
             module:log("error", "Could not hide %s from the next owner of the name: %s", channel.id, tostring(problem))
         end
-    end
-
-    local erasure = { deleted_at = now(), is_everywhere = self.settings.erases_everywhere }
-    local is_noted, err = Stores.note_erasure(self.host, self.names.sender(jid), erasure)
-    if not is_noted then
-        module:log("error", "Could not note the deletion of %s for later imports: %s", jid, err)
     end
 
     -- The files stay after the erasure, so their names do not have that of the person.

@@ -23,6 +23,10 @@ end
 
 function Export.study() end
 
+function Export.begin()
+    Stores.close_import()
+end
+
 function Export.finish() end
 
 -- Returns the set of the owners whose archives are copied or compared; "" is the host itself.

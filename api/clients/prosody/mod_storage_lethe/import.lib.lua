@@ -1,10 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
--- Copies archives into Lethe, for command.lib.lua. Either side may have deleted messages since an earlier import, so
--- a repeated import compares the two sides, and reports each difference that it cannot safely remove:
---
--- - A message that Lethe lacks could be a deleted one. So the import continues only archives that have had no delete.
--- - An imported message that the source lacks, or has changed, is *outdated*. The import does not delete it, because
---   the source may have lost it, or the administrator may have removed the old copies.
+-- Copies archives into Lethe, for command.lib.lua. An import can be resumed until it is complete. After that, or after
+-- a deletion, it is refused: each side may then have messages that were deleted in the other.
 local base64 = require "util.encodings".base64.encode
 local configmanager = require "core.configmanager"
 local datamanager = require "util.datamanager"
@@ -15,7 +11,7 @@ local storagemanager = require "core.storagemanager"
 local usermanager = require "core.usermanager"
 
 local Authors = module:require "authors"
-local Deletions = module:require "deletions"
+local Cluster = module:require "cluster"
 local Items = module:require "items"
 local Names = module:require "names"
 local Stores = module:require "stores"
@@ -29,12 +25,30 @@ local PUBLIC_JID = "{http://jabber.org/protocol/muc#user}x/item@jid"
 local Import = {}
 Import.__index = Import
 
+local function refuse_if_closed()
+    if Stores.is_import_closed() then
+        Cluster.fail("refused", "after a deletion or an export, an import could bring deleted messages back")
+    end
+end
+
 -- hosts: a list that is filled before the first store is copied.
 function Import.new(report, from, hosts)
     local source_name = ("the storage module '%s'"):format(from)
     local self = setmetatable({ report = report, from = from, hosts = hosts, source_name = source_name }, Import)
-    self.rooms, self.people, self.erasures = {}, {}, {}
+    self.rooms, self.people, self.whole_stores = {}, {}, {}
     return self
+end
+
+function Import:begin()
+    refuse_if_closed()
+    for _, host in ipairs(self.hosts) do
+        for _, store in ipairs(host.stores) do
+            if not Stores.is_imported(host.others, store, self.from) then
+                return
+            end
+        end
+    end
+    Cluster.fail("refused", self.source_name .. " is already imported")
 end
 
 ---- Authors -----------------------------------------------------------------------------------------------------------
@@ -86,9 +100,6 @@ function Import:real_jid(nickname, stanza)
     end
 
     if room ~= self.hashed_room then
-        for sender in Deletions.senders() do -- their accounts are gone, but their erasures still wait
-            self.people[sender] = true
-        end
         self.hashed_room, self.jid_of_id = room, {}
         for person in pairs(room.salt and self.people or {}) do
             self.jid_of_id[base64(hmac_sha256(person, room.salt))] = person
@@ -99,30 +110,6 @@ function Import:real_jid(nickname, stanza)
         self.counts.anonymous = self.counts.anonymous + 1
     end
     return found
-end
-
--- Returns the last erasure of a local account, or false.
-function Import:erasure_of(sender)
-    if self.erasures[sender] == nil then
-        local erasure
-        for _, host in ipairs(self.hosts) do
-            local may_be_local = jid.host(sender) == host.name or sender:find("^@") -- a hash hides the host
-            erasure = erasure or may_be_local and Stores.erasure_of(host.others, sender)
-        end
-        self.erasures[sender] = erasure or false
-    end
-    return self.erasures[sender]
-end
-
--- Whether an item of this time was in the archive when its owner was erased.
-function Import:is_of_erased_owner(channel, when)
-    local erasure = self:erasure_of(channel.account)
-    return erasure and when <= erasure.deleted_at
-end
-
-function Import:is_of_erased_author(sender, when)
-    local erasure = self:erasure_of(sender)
-    return erasure and erasure.is_everywhere and when <= erasure.deleted_at
 end
 
 ---- Sending -----------------------------------------------------------------------------------------------------------
@@ -137,8 +124,6 @@ function Import:count_results(channel, messages, results)
     for at, result in ipairs(results) do
         if result.code == "batch_failed" and #again < at - 1 then
             again[#again + 1] = messages[at]
-        elseif result.code == "seq_skipped" then
-            counts.forgotten = counts.forgotten + 1
         elseif result.duplicate or result.is_deleted or result.code == "user_blocked" then
             counts.known = counts.known + 1
         elseif result.status == 201 then
@@ -177,80 +162,43 @@ function Import:send(channel, messages)
     end
 end
 
--- Whether an earlier import has passed the position of a message. Lethe then no longer accepts the message.
-local function is_passed(state, message)
+-- Whether a message that an archive lacks can still be added. It must be after the import position. A repair of the
+-- source can move a message there, so the archive must not have lost any.
+local function can_add(view, state, message)
     local reached, its = state.import_position, message.import_position
     if not reached then
+        return true
+    elseif state.deleted_count > 0 or view.floor > 0 then
         return false
     end
-    return its.timestamp < reached.timestamp or its.timestamp == reached.timestamp and its.count <= reached.count
+    return its.timestamp > reached.timestamp or its.timestamp == reached.timestamp and its.count > reached.count
 end
 
--- Whether an archive may have lost messages that an earlier import has copied. Import positions cannot tell these from
--- new ones, because the position of a message changes with the storage, and with a repair of the messages before it.
-local function may_have_lost_imports(view, state)
-    local has_deletes = state.deleted_count > 0 or view.floor > 0 or next(view.changes) ~= nil
-    return state.import_position ~= nil and has_deletes
-end
+-- state: that of the channel before this run. Returns the number of messages that cannot be added.
+function Import:send_batch(channel, state, messages)
+    refuse_if_closed() -- Prosody may be running
+    self.report:count(#messages, channel)
 
--- Returns the items of an archive that have the keys of these messages, by key. The import position does not show which
--- these are: it may come from another storage, or from before a repair of this one.
-local function stored_copies(view, messages)
-    local keys = {}
+    local view, keys, is_stored = self.host.floors:view(channel, self.store), {}, {}
     for _, message in ipairs(messages) do
         keys[#keys + 1] = message.payload.key
     end
-
-    local by_key = {}
-    for _, item in ipairs(view:look_up(keys)) do
-        by_key[item.key] = item
+    for _, item in ipairs(state.last_seq > 0 and view:look_up(keys) or {}) do
+        is_stored[item.key] = true
     end
-    return by_key
-end
 
--- Whether a message was first stored in this channel, then exported, and then deleted in Lethe.
-local function is_deleted_export(view, state, message)
-    local _, is_own = Items.seq_in(message.payload.key, view.channel)
-    return is_own and view:seq_of_gone_item(message.payload.key, state) ~= nil
-end
-
--- state: that of the channel before this import. outdated: a set of seqs, which this updates for the imported copies
--- of these messages. Returns the number of messages that the archive lacks, but that cannot be added.
-function Import:send_batch(channel, state, messages, outdated)
-    local floors, counts = self.host.floors, self.counts
-    self.report:count(#messages, channel)
-    self.floor = floors:prepare_write(channel)
-
-    local view = floors:view(channel, self.store)
-    local copies = state.last_seq > 0 and stored_copies(view, messages) or {}
-    local is_closed = may_have_lost_imports(view, state)
-
-    local wanted, refused, last = {}, 0, messages[#messages]
+    local wanted, refused = {}, 0
     for _, message in ipairs(messages) do
-        local copy = copies[message.payload.key]
-        if copy and copy.payload.source then
-            outdated[copy.seq] = not Items.have_same_value(copy.payload, message.payload) or nil
-        end
-
-        if message.payload == Items.PLACEHOLDER or copy then
-            counts.known = counts.known + 1
-        elseif is_closed or is_passed(state, message) or is_deleted_export(view, state, message) then
-            refused = refused + 1
-        else
+        if is_stored[message.payload.key] then
+            self.counts.known = self.counts.known + 1
+        elseif can_add(view, state, message) then
             wanted[#wanted + 1] = message
+        else
+            refused = refused + 1
         end
     end
+    self.floor = self.host.floors:prepare_write(channel)
     self:send(channel, wanted)
-
-    -- The import position must pass what was withheld. A later import may no longer know that it was erased.
-    if wanted[#wanted] ~= last and not is_closed and not is_passed(state, last) then
-        last.from_uid, last.payload, last.ttl = Names.sender(self.host.name), Items.PLACEHOLDER, 1
-        local reply = self.host.cluster:call("POST", channel.path .. "/messages:batch", { messages = { last } })
-        local result = reply.results[1]
-        if result.status >= 300 and result.code ~= "seq_skipped" then
-            self.host.cluster.fail(tostring(result.code), tostring(result.detail), result.status)
-        end
-    end
     return refused
 end
 
@@ -282,43 +230,16 @@ function Import:source_items(channel, owner)
     end
 end
 
--- Returns the message for an item. It has a placeholder if the author was erased.
 function Import:message_for(channel, position, key, value, when, with)
     local author = Authors.of(value, function(nickname, stanza)
         return self:real_jid(nickname, stanza)
     end)
-    local sender, payload = Names.sender(author or self.host.name), Items.PLACEHOLDER
-    if not self:is_of_erased_author(sender, when) then
-        Deletions.admit(sender)
-        Deletions.admit(channel.account)
-        payload = Items.payload(channel, key, value, when, with)
-        payload.source = self.from
-        Items.note_later_owner(payload, sender, when)
-    end
+    local sender, payload = Names.sender(author or self.host.name), Items.payload(channel, key, value, when, with)
     return { from_uid = sender, timestamp = position.timestamp, import_position = position, payload = payload }
 end
 
--- Returns the set of the seqs that earlier imports from this source have given to an archive, and that users can read.
-function Import:imported_seqs(channel, state)
-    local seqs = {}
-    if state.import_position then
-        for item in self.host.floors:view(channel, self.store):select({}, false, BATCH_MESSAGES) do
-            seqs[item.seq] = item.payload.source == self.from or nil
-        end
-    end
-    return seqs
-end
-
-function Import:count_outdated(seqs)
-    for _ in pairs(seqs) do
-        self.counts.outdated = self.counts.outdated + 1
-    end
-end
-
 function Import:copy_archive(channel, owner)
-    self.is_in_source[channel.id] = true
     local state = self.host.cluster:call("GET", channel.path)
-    local outdated = self:imported_seqs(channel, state) -- until the source shows that it still has them
     local refused = 0
 
     -- The timestamps of a channel never fall, so an item that is out of order gets that of the one before.
@@ -329,30 +250,19 @@ function Import:copy_archive(channel, owner)
         end
         count = count + 1
 
-        -- Even a placeholder would bring back the name of an erased owner, which is in that of the channel.
-        if self:is_of_erased_owner(channel, when) then
-            self.counts.known = self.counts.known + 1
-            self.report:count(1, channel)
-        else
-            local message = self:message_for(channel, { timestamp = latest, count = count }, key, value, when, with)
-            messages[#messages + 1] = message
-            if message.payload ~= Items.PLACEHOLDER then
-                bytes = bytes + #(message.payload.xml or message.payload.json)
-            end
-        end
-
+        local message = self:message_for(channel, { timestamp = latest, count = count }, key, value, when, with)
+        messages[#messages + 1] = message
+        bytes = bytes + #(message.payload.xml or message.payload.json)
         if #messages == BATCH_MESSAGES or bytes >= BATCH_BYTES then
-            refused = refused + self:send_batch(channel, state, messages, outdated)
+            refused = refused + self:send_batch(channel, state, messages)
             messages, bytes = {}, 0
         end
     end
     if #messages > 0 then
-        refused = refused + self:send_batch(channel, state, messages, outdated)
+        refused = refused + self:send_batch(channel, state, messages)
     end
 
-    self:count_outdated(outdated)
     if refused > 0 then
-        self.counts.refused = self.counts.refused + refused
         self.report:omit("%d messages of %s, which an earlier import has missed, or which were deleted since",
             refused, channel.id)
     end
@@ -361,8 +271,7 @@ end
 -- Returns the set of the owners whose archives are copied; "" is the host itself.
 function Import:begin_store(host, store, source)
     self.host, self.store, self.source = host, store, source
-    self.counts = { stored = 0, known = 0, refused = 0, forgotten = 0, anonymous = 0, late = 0, outdated = 0 }
-    self.is_in_source = {} -- for each channel id
+    self.counts = { stored = 0, known = 0, anonymous = 0, late = 0 }
 
     local owners = { [""] = true }
     for owner in source:users() do
@@ -371,27 +280,13 @@ function Import:begin_store(host, store, source)
     return owners
 end
 
--- Call this after the last archive of a store, because it adds the archives that the source no longer has.
-function Import:report_outdated()
-    local host = self.host
-    for _, channel in ipairs(host.names:list(host.cluster, self.store)) do
-        if not self.is_in_source[channel.id] then
-            self:count_outdated(self:imported_seqs(channel, host.cluster:call("GET", channel.path)))
-        end
-    end
-
-    if self.counts.outdated > 0 then
-        self.report:omit("changes to %d messages in the store '%s' of %s. '%s' has deleted or changed them since an " ..
-            "earlier import, but Lethe still has them", self.counts.outdated, self.store, host.name, self.from)
-    end
-end
-
 -- is_whole: each archive was read to its end.
 function Import:end_store(is_whole)
     local counts, host = self.counts, self.host.name
-    self:report_outdated()
-    assert(Stores.note_import(self.host.others, self.store, self.from, is_whole))
-    if counts.stored + counts.known + counts.refused + counts.forgotten == 0 then
+    if is_whole then
+        table.insert(self.whole_stores, { others = self.host.others, store = self.store })
+    end
+    if counts.stored + counts.known == 0 then
         return
     end
 
@@ -408,14 +303,15 @@ function Import:end_store(is_whole)
         print(("    %d have a nickname whose JID is unknown; deleting an account will not erase them")
             :format(counts.anonymous))
     end
-    if counts.forgotten > 0 then
-        self.report:omit("%d messages, because Lethe has erased the accounts of their owners. If later accounts " ..
-            "have these names, import into other lethe_channels", counts.forgotten)
-    end
 end
 
--- The hosts may have had different storage modules.
 function Import:finish()
+    -- An empty source is probably the wrong one, and must not use up the import.
+    for _, whole in ipairs(self.report.messages > 0 and self.whole_stores or {}) do
+        assert(Stores.note_import(whole.others, whole.store, self.from, true))
+    end
+
+    -- The hosts may have had different storage modules.
     for _, host in ipairs(self.hosts) do
         for _, text in ipairs(Stores.not_imported(host.name, host.others)) do
             self.report:omit("%s", text)

@@ -10,7 +10,6 @@
 --   written_us    only if an earlier account had the sender's name: when the message reached Prosody. So no clock is
 --                 needed to tell the messages of a deleted account, which lack it, from those of the next one.
 --   owner         only if the id of the channel has a hash of the owner
---   source        only if the message was imported, and not changed since: the storage module that it came from
 local json = require "util.json"
 local sha256 = require "util.hashes".sha256
 local st = require "util.stanza"
@@ -129,33 +128,6 @@ function Items.value(item)
         return json.decode(item.payload.json)
     end
     return nil, "the payload has no value"
-end
-
-local function is_equal(a, b)
-    if type(a) ~= "table" or type(b) ~= "table" then
-        return a == b
-    end
-    for name, member in pairs(a) do
-        if not is_equal(member, b[name]) then
-            return false
-        end
-    end
-    for name in pairs(b) do
-        if a[name] == nil then
-            return false
-        end
-    end
-    return true
-end
-
-local function plain_value(payload)
-    local value = Items.value({ payload = payload })
-    return st.is_stanza(value) and st.preserialize(value) or value
-end
-
--- Whether two payloads have the same value. Their texts can still differ, because attributes have no fixed order.
-function Items.have_same_value(a, b)
-    return is_equal(plain_value(a), plain_value(b))
 end
 
 function Items.is_in_period(when, query)

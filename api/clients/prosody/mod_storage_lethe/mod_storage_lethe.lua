@@ -22,7 +22,7 @@ local opened = {} -- the last archive of each store
 
 local function add_hooks(archive)
     if archive.store == "muc_log" and not opened.muc_log then
-        Rooms.add_hooks(archive, host.settings)
+        Rooms.add_hooks(archive)
     elseif archive.store == "offline" then
         offline:take_over(archive)
     end

@@ -4,11 +4,8 @@
 -- A room keeps its last messages in memory, shows them to those who join, and saves one with its state. Neither an
 -- erasure nor a moderator reaches these copies, so no room may have any.
 local jid = require "util.jid"
-local now = require "util.time".now
 
-local Names = module:require "names"
 local Sends = module:require "sends"
-local Stores = module:require "stores"
 
 local MUC = "http://jabber.org/protocol/muc"
 
@@ -41,28 +38,12 @@ local function remove_old_copies()
     end
 end
 
--- Notes that a room was destroyed, so that no later import gives its history to the next owner of the name. The note
--- stays for good, and rooms can be many, so it is written only while there is something to import.
-local function note_destruction(room, settings)
-    if #Stores.not_imported(module.host, Stores.open_others(module.host, settings)) == 0 then
-        return
-    end
-
-    local is_noted, err = Stores.note_erasure(module.host, Names.sender(room.jid), { deleted_at = now() })
-    if not is_noted then
-        module:log("error", "Could not note the deletion of %s for later imports: %s", room.jid, err)
-    end
-end
-
 local Rooms = {}
 
--- archive: the store "muc_log". settings: those of its host.
-function Rooms.add_hooks(archive, settings)
+-- archive: the store "muc_log".
+function Rooms.add_hooks(archive)
     module:hook("muc-add-history", keep_no_copy, -0.5) -- after mod_muc_mam (0), before the room (-1)
     module:add_timer(0, remove_old_copies) -- when the host has all its modules
-    module:hook("muc-room-destroyed", function(event)
-        note_destruction(event.room, settings)
-    end)
 
     -- A join takes a turn, as a message does. Otherwise the new occupant would get messages while the history is read,
     -- and then get them again with it.

@@ -3,9 +3,9 @@
 local configmanager = require "core.configmanager"
 local lfs = require "lfs"
 local modulemanager = require "core.modulemanager"
-local sha256 = require "util.hashes".sha256
 local storagemanager = require "core.storagemanager"
 
+local IMPORT_CLOSED = prosody.paths.data .. "/lethe-import-closed"
 local NOT_IMPORTED = "the messages that '%s' has in the store '%s' of %s; import or remove them"
 local NOT_LOADED = "the messages that '%s' may have in the store '%s' of %s; that module does not load. Repair it, " ..
     "or remove its options and any file prosody.sqlite"
@@ -80,20 +80,24 @@ function Stores.note_import(others, store, driver, is_imported)
     return others.imports:set(nil, imports)
 end
 
-local function key_of(sender)
-    return "@" .. sha256(sender, true):sub(1, 32)
+function Stores.is_imported(others, store, driver)
+    return (others.imports:get(nil) or {})[name_of_import(others, driver, store)]
 end
 
--- Any other storage may have messages of a deleted account or room, and be imported at any later time. So the deletion
--- is noted for good, under a hash of the sender. erasure: { deleted_at, is_everywhere }
-function Stores.note_erasure(host, sender, erasure)
-    return storagemanager.open(host, "lethe_imports"):set(key_of(sender), erasure)
+function Stores.is_import_closed()
+    return lfs.attributes(IMPORT_CLOSED) ~= nil
 end
 
--- Returns what `note_erasure` has noted, or nil.
-function Stores.erasure_of(others, sender)
-    local erasure, err = others.imports:get(key_of(sender))
-    return err and error("cannot read the store lethe_imports: " .. err, 0) or erasure
+-- Call this before a deletion or an export. One empty file holds for all hosts, storages and lethe_channels.
+function Stores.close_import()
+    if Stores.is_import_closed() then
+        return
+    end
+    local file, err = io.open(IMPORT_CLOSED, "w")
+    if not file then
+        return module:log("error", "Could not note a deletion, which an import would undo: %s", err)
+    end
+    file:close()
 end
 
 local function may_have_messages(driver, store)
@@ -106,10 +110,10 @@ end
 
 -- Describes each store of a host that is in Lethe, while another storage module has messages that were not imported.
 function Stores.not_imported(host, others)
-    local imports, texts = others.imports:get(nil) or {}, {}
+    local texts = {}
     for _, store in ipairs(message_stores(host)) do
         for name, driver in pairs(driver_of(host, store) == "lethe" and others.drivers or {}) do
-            if not imports[name_of_import(others, name, store)] and may_have_messages(driver, store) then
+            if not Stores.is_imported(others, store, name) and may_have_messages(driver, store) then
                 texts[#texts + 1] = (driver and NOT_IMPORTED or NOT_LOADED):format(name, store, host)
             end
         end
