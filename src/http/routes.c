@@ -33,6 +33,7 @@
 #define WUKONG .write_problem = wukong_write_problem
 /* Who may use a route: roles, of which one is enough, and ACCESS_ flags (request/access.h). */
 #define SEES_STATE (ROLE_READ | ROLE_ADMIN | ACCESS_NO_CHANNEL)
+#define SEES_SLOT (ROLE_READ | ROLE_ADMIN) /* no limited tokens: its digest and counts cover all channels */
 #define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* limited tokens (access.h) see only their own jobs */
 #define SEES_CONSUMER (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
 #define SEES_RULE (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
@@ -140,9 +141,9 @@ const struct route routes[] = {
     {"GET", "/v1/consumers", "consumers", consumers_run, SEES_CONSUMER, .offers = JSON},
 
     {"GET", "/v1/cluster", "cluster", cluster_run, SEES_STATE, .offers = JSON, .parameters = "reports"},
-    {"GET", "/v1/slots", "slots", slots_run, SEES_STATE, .offers = JSON},
-    {"GET", "/v1/slots/{slot}", "slot", slot_run, SEES_STATE, .offers = JSON},
-    {"GET", "/v1/slots/{slot}/local", "slot_local", slot_local_run, SEES_STATE, .offers = JSON},
+    {"GET", "/v1/slots", "slots", slots_run, SEES_SLOT, .offers = JSON},
+    {"GET", "/v1/slots/{slot}", "slot", slot_run, SEES_SLOT, .offers = JSON},
+    {"GET", "/v1/slots/{slot}/local", "slot_local", slot_local_run, SEES_SLOT, .offers = JSON},
     {"POST", "/v1/admin/slots/{slot}:transfer-leader", "transfer_leader", transfer_leader_run, ROLE_ADMIN,
      .offers = JSON, .takes = MAYBE_JSON, .members = "to"},
 

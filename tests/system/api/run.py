@@ -44,6 +44,7 @@ MODULES = [
     "test_core_files",
     "test_crash",
     "test_access",
+    "test_tenants",
     "test_cors",
     "test_reload",
     "test_feed",

@@ -222,7 +222,8 @@ START_TEST(roles_are_limited_to_channels)
         {"GET", "/v1/channels?channel_prefix=room-", NULL, false},
         {"GET", "/v1/deletes?channel_type=2&channel_id=room-1", NULL, true},
         {"GET", "/v1/deletes?channel_type=2&channel_id=x", NULL, false},
-        {"GET", "/v1/slots", NULL, true},
+        {"GET", "/v1/cluster", NULL, true},
+        {"GET", "/v1/slots", NULL, false},
     };
     start(rows, ARRAY_LEN(rows));
     for (size_t i = 0; i < ARRAY_LEN(asks); i++) {
