@@ -10,8 +10,8 @@ info:
     HEAD is supported wherever GET is. OPTIONS returns the allowed methods in `Allow`, and answers preflight
     requests of origins in `http.cors_origins`. With a channel in its path, it also returns `Lethe-Leader`.
     Unknown and repeated query parameters, unknown JSON members and
-    duplicate JSON keys are errors (400); routes of the chat server WuKongIM ignore unknown members, but its delete
-    route does not. An empty part of a path, parameter or text member is an error too, unless its schema has
+    duplicate JSON keys are errors (400).
+    An empty part of a path, parameter or text member is an error too, unless its schema has
     `minLength: 0`. A flag in a query is true, false, 1 or 0. A flag without `=` is true. A duration needs a unit
     (250ms, 2s, 10m, 1h, 30d, 1h30m0s); m is minutes. A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). The
     `before` of a delete can be at most a day in the future. A tail with `Accept: text/event-stream` gets an empty stream
@@ -39,6 +39,12 @@ tags:
 - name: admin
 - name: health
 - name: wukongim
+  description: >-
+    Five routes of version 2 of the chat server WuKongIM. They are no replacement for that server: Lethe has no users,
+    members or delivery. The token is in `Authorization`, and it alone decides which channels a request may use.
+    What Lethe does not imitate gets 400. A conversation of two persons (channel type 1) is stored as uid1@uid2, with
+    the uid that has the larger CRC-32 first, or the greater uid if both are equal. These uids must not contain `@`.
+    A read or a delete without `login_uid` names the conversation by that stored id.
 paths:
   /livez:
     get:
@@ -2704,9 +2710,9 @@ paths:
       - wukongim
       summary: Sends one message. The reply is sent after the commit.
       description: >-
-        `header`, `setting`, `expire` and `topic` are stored with the message and returned. A message with
-        `no_persist`, `sync_once` or `subscribers` gets 400, because all readers of the channel would see it. A conversation of two persons (channel type 1) is stored as uid1@uid2, with the uid that
-        has the larger CRC-32 first, or the greater uid if both are equal.
+        `red_dot`, `setting` and `topic` are only stored and returned. Without `from_uid`, a message to a person goes into
+        that person's conversation with `____system`. A retry with the same `client_msg_no` is stored once. Channel type
+        11 (agents) gets 400. An optional member that is null counts as absent.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2721,13 +2727,17 @@ paths:
                   properties:
                     no_persist:
                       type: integer
-                      format: int64
+                      minimum: 0
+                      maximum: 0
+                      description: not supported
                     red_dot:
                       type: integer
                       format: int64
                     sync_once:
                       type: integer
-                      format: int64
+                      minimum: 0
+                      maximum: 0
+                      description: not supported
                   required: []
                 client_msg_no:
                   type: string
@@ -2735,9 +2745,31 @@ paths:
                 from_uid:
                   type: string
                   minLength: 0
+                subscribers:
+                  type: array
+                  items:
+                    type: string
+                  maxItems: 0
+                  description: not supported
+                tag_key:
+                  type: string
+                  minLength: 0
+                  maxLength: 0
+                  description: not supported
+                stream_no:
+                  type: string
+                  minLength: 0
+                  maxLength: 0
+                  description: not supported
+                is_stream:
+                  type: integer
+                  minimum: 0
+                  maximum: 0
+                  description: not supported
                 expire:
                   type: integer
                   format: int64
+                  description: seconds after which the message is deleted; 0 means never
                 setting:
                   type: integer
                   format: int64
@@ -2814,7 +2846,8 @@ paths:
         With `pull_mode` 1 (up), the range is [start, end), and end 0 means no end. With `pull_mode` 0 (down),
         it is (end, start], the page has the newest messages of the range, and start 0 means the newest message.
         If both are 0, the newest messages are returned. The messages of a page are always in ascending order.
-        `more` tells whether the range has messages outside this page.
+        `more` tells whether the range has messages outside this page. A page ends at about 1 MiB, so it can be shorter
+        than `limit`. A message without a `client_msg_no` shows its id there.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2837,6 +2870,21 @@ paths:
                   type: integer
                   format: int64
                   description: number of messages; 0 or absent means 100, and values above 10000 mean 10000
+                stream_v2:
+                  type: integer
+                  minimum: 0
+                  maximum: 0
+                  description: not supported
+                include_event_meta:
+                  type: integer
+                  minimum: 0
+                  maximum: 0
+                  description: not supported
+                event_summary_mode:
+                  type: string
+                  minLength: 0
+                  maxLength: 0
+                  description: not supported
                 pull_mode:
                   type: integer
                   enum:
@@ -2924,7 +2972,7 @@ paths:
       operationId: wukongGetHealth
       tags:
       - wukongim
-      summary: Reports whether this node is ready; otherwise the reply is 503.
+      summary: Reports whether this node is ready, as `/readyz` does; otherwise the reply is 503.
       security: []
       parameters:
       - $ref: '#/components/parameters/pretty'
@@ -2955,6 +3003,9 @@ paths:
       tags:
       - wukongim
       summary: Deletes a range of messages, including both ends. Seqs after the last message are ignored.
+      description: >-
+        If the range ends after the last message, a repetition can delete newer messages. The `msg` of a 504 names the
+        seqs for a safe retry.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:

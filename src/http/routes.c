@@ -191,9 +191,13 @@ const struct route routes[] = {
      .takes = TAKES_JSON, .members = "cluster_id full"},
 
     {"POST", "/message/send", "wukong_send", wukong_send_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = JSON, SENDS,
-     .takes = TAKES_JSON, WUKONG},
+     .takes = TAKES_JSON, .takes_null = true, .needs_queue_space = true, WUKONG,
+     .members = "channel_id channel_type from_uid client_msg_no payload header setting topic expire "
+                WUKONG_UNSUPPORTED_IN_SEND},
     {"POST", "/channel/messagesync", "wukong_sync", wukong_sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, READS,
-     .takes = TAKES_JSON, WUKONG},
+     .takes = TAKES_JSON, .takes_null = true, WUKONG,
+     .members = "login_uid channel_id channel_type start_message_seq end_message_seq limit pull_mode "
+                WUKONG_UNSUPPORTED_IN_SYNC},
     {"GET", "/channel/max_message_seq", "wukong_max_seq", wukong_max_seq_run, ROLE_READ | ACCESS_IN_BODY, READS,
      .offers = JSON, .parameters = "channel_id channel_type login_uid", WUKONG},
     {"GET", "/health", "wukong_health", wukong_health_run, PUBLIC, .offers = JSON, .is_always_served = true, WUKONG},

@@ -28,8 +28,7 @@ struct route {
     uint16_t access;                  /* roles (tokens.h), of which one is enough, and flags (access.h); never 0 */
     uint8_t offers[ROUTE_OFFERS_MAX]; /* enum media; the first is the default */
     const char *parameters;           /* names separated by spaces; `pretty` is always allowed */
-    /* Allowed members of a JSON body, and of each message in a batch, separated by spaces. Others are refused. The
-     * routes for WuKongIM clients (http/wukong) may leave this NULL, and then ignore unknown members. */
+    /* Allowed members of a JSON body, and of each message in a batch, separated by spaces. Others are refused. */
     const char *members, *message_members;
     enum stats_operation operation; /* the same for all routes with one name */
     enum body_take takes;

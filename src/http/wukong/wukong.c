@@ -16,8 +16,12 @@
 #include "http/request/reply.h"
 #include "http/request/route.h"
 #include "http/wukong/handlers.h"
+#include "node/report.h"
 #include "text/jtree.h"
 #include "text/jwrite.h"
+#include "text/words.h"
+
+#define SYSTEM_UID "____system"
 
 int wukong_write_problem(struct buf *out, enum err err, const struct why *why)
 {
@@ -35,14 +39,34 @@ int wukong_write_problem(struct buf *out, enum err err, const struct why *why)
     return status;
 }
 
+static bool is_unused(const struct jvalue *member)
+{
+    if (member->kind == JVALUE_NUMBER)
+        return member->is_integer && member->integer == 0;
+    if (member->kind == JVALUE_STRING)
+        return member->string.len == 0;
+    return member->kind == JVALUE_NULL || (member->kind == JVALUE_ARRAY && member->count == 0);
+}
+
+enum err wukong_check_members(const struct request *req, const struct jvalue *object, const char *allowed,
+                              struct why *why)
+{
+    static const char unsupported[] =
+        WUKONG_UNSUPPORTED_IN_SEND " " WUKONG_UNSUPPORTED_IN_HEADER " " WUKONG_UNSUPPORTED_IN_SYNC;
+    for (const struct jvalue *member = object->first; member != NULL; member = member->next)
+        if (words_has(unsupported, member->key) && !is_unused(member))
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "'%.*s' is not supported: every message is stored whole, for all readers of its channel",
+                           (int)member->key.len, (const char *)member->key.data);
+    return json_fields_check(req, object, allowed, why);
+}
+
 enum err wukong_parse(struct request *req, const struct jvalue **ret, struct why *why)
 {
     enum err err = jvalue_parse(req->body, /* node_depth */ 2, &req->arena, ret, why);
     if (err == OK && (*ret)->kind != JVALUE_OBJECT)
         err = why_set(why, ERR_BAD_JSON, "the body must be a JSON object");
-    if (err == OK && req->route->members != NULL)
-        err = json_fields_check(req, *ret, req->route->members, why);
-    return err;
+    return err == OK ? wukong_check_members(req, *ret, req->route->members, why) : err;
 }
 
 /* ---- channels ----------------------------------------------------------------------------------- */
@@ -74,18 +98,9 @@ static bool goes_first(struct bytes a, struct bytes b)
     return a.len >= b.len;
 }
 
-struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, struct arena *arena)
+/* Returns "uid1@uid2", which is the same for both users. */
+static struct bytes conversation_id(struct bytes uid, struct bytes peer, struct arena *arena)
 {
-    if (type != WUKONG_PERSON || uid.len == 0 || id.len == 0)
-        return id;
-
-    /* Find the other user. If id is already "uid@peer" or "peer@uid", other_uid extracts the peer. Otherwise id itself
-     * is the peer. */
-    struct bytes peer = other_uid(id, uid);
-    if (peer.len == 0)
-        peer = id;
-
-    /* Put the two uids in a fixed order, so that both users get the same channel. */
     struct bytes first = goes_first(uid, peer) ? uid : peer;
     struct bytes second = first.data == uid.data ? peer : uid; /* the other one */
 
@@ -96,23 +111,44 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
     return bytes_of(text, first.len + 1 + second.len);
 }
 
+static bool has_at_sign(struct bytes text)
+{
+    return text.len > 0 && memchr(text.data, '@', text.len) != NULL;
+}
+
+/* Replaces *id, the client's name for a conversation of two persons, by the stored one. */
+static enum err find_conversation(struct bytes uid, struct bytes *id, struct arena *arena, struct why *why)
+{
+    if (uid.len == 0)
+        return has_at_sign(*id) ? OK : why_set(why, ERR_BAD_PARAMETER, "'login_uid' is needed for 'channel_type' 1");
+
+    /* "a@b" and "c" would share their conversation with "a" and "b@c". */
+    if (has_at_sign(uid) || has_at_sign(*id))
+        return why_set(why, ERR_BAD_CHANNEL, "for 'channel_type' 1, the uid and 'channel_id' must not contain '@'");
+    *id = conversation_id(uid, *id, arena);
+    return OK;
+}
+
 /* Sets req->channel and req->slot from WuKongIM's name of a channel, and checks the caller's access. uid is the user
  * for whom the client acts; it may be empty. */
 static enum err set_channel(struct request *req, uint64_t type, struct bytes uid, struct bytes id, struct why *why)
 {
-    req->channel = (struct channel){(uint8_t)type, wukong_channel_id((uint8_t)type, uid, id, &req->arena)};
-    enum err err = channel_check(req->channel, why);
+    req->channel = (struct channel){(uint8_t)type, id};
+    enum err err = OK;
+    if (type == WUKONG_PERSON && id.len > 0)
+        err = find_conversation(uid, &req->channel.id, &req->arena, why);
+    if (err == OK)
+        err = channel_check(req->channel, why);
     if (err != OK)
         return err;
     req->slot = channel_slot(req->channel, node_slot_count(http_node(req->http)));
     return access_check_channel(req, req->channel, why);
 }
 
-enum err wukong_read_body_channel(struct request *req, const struct jvalue *object, const char *uid_member,
-                                  struct why *why)
+enum err wukong_read_body_channel(struct request *req, const struct jvalue *object, struct bytes uid, struct why *why)
 {
     uint64_t type = 0;
-    struct bytes uid = BYTES_NONE, id = BYTES_NONE;
+    struct bytes id = BYTES_NONE;
     const struct jvalue *given = jvalue_find(object, "channel_type");
     if (given == NULL || given->kind == JVALUE_NULL)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_type' is needed");
@@ -120,8 +156,6 @@ enum err wukong_read_body_channel(struct request *req, const struct jvalue *obje
     enum err err = json_fields_number(object, "channel_type", 0, UINT8_MAX, &type, /* ret_has */ NULL, why);
     if (err == OK)
         err = json_fields_string(object, "channel_id", CHANNEL_ID_MAX_BYTES, &id, why);
-    if (err == OK)
-        err = json_fields_string(object, uid_member, MESSAGE_FROM_UID_MAX_BYTES, &uid, why);
     return err == OK ? set_channel(req, type, uid, id, why) : err;
 }
 
@@ -141,13 +175,26 @@ enum err wukong_read_query_channel(struct request *req, struct why *why)
 }
 
 /* ---- messages ----------------------------------------------------------------------------------- */
+struct bytes wukong_sender(const struct message_body *message)
+{
+    return message->from_uid.len > 0 ? message->from_uid : bytes_of_string(SYSTEM_UID);
+}
+
 /* Returns the channel id to show. In a conversation of two persons it is the receiver of the message. */
 static struct bytes receiver_or_channel_id(const struct request *req, const struct msg_message *message)
 {
     if (req->channel.type != WUKONG_PERSON)
         return req->channel.id;
-    struct bytes peer = other_uid(req->channel.id, message->body.from_uid);
+    struct bytes peer = other_uid(req->channel.id, wukong_sender(&message->body));
     return peer.len == 0 ? req->channel.id : peer;
+}
+
+void wukong_write_client_msg_no(struct buf *out, const struct message_body *message, uint64_t message_id)
+{
+    if (message->client_msg_no.len > 0)
+        jwrite_member_string(out, "client_msg_no", message->client_msg_no);
+    else
+        jwrite_member_digits(out, "client_msg_no", message_id);
 }
 
 void wukong_write_message(struct request *req, const struct msg_message *message)
@@ -162,9 +209,10 @@ void wukong_write_message(struct request *req, const struct msg_message *message
     jwrite_member_u64(out, "setting", message->body.setting);
     jwrite_member_u64(out, "message_id", message->message_id);
     jwrite_member_digits(out, "message_idstr", message->message_id);
-    jwrite_member_string(out, "client_msg_no", message->body.client_msg_no);
+    wukong_write_client_msg_no(out, &message->body, message->message_id);
     jwrite_member_u64(out, "message_seq", message->seq);
-    jwrite_member_string(out, "from_uid", message->body.from_uid);
+    bool is_from_system = bytes_is_equal(message->body.from_uid, bytes_of_string(SYSTEM_UID));
+    jwrite_member_string(out, "from_uid", is_from_system ? BYTES_NONE : message->body.from_uid);
     jwrite_member_string(out, "channel_id", receiver_or_channel_id(req, message));
     jwrite_member_u64(out, "channel_type", req->channel.type);
     if (message->body.topic.len > 0)
@@ -178,17 +226,21 @@ void wukong_write_message(struct request *req, const struct msg_message *message
     buf_append_string(out, "\"}");
 }
 
-/* Handles GET /health: succeeds if this node serves requests and is not shutting down. */
+/* Handles GET /health: succeeds if GET /readyz does. */
 void wukong_health_run(struct request *req)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     struct why why = {.err = OK};
     node_get_cluster(http_node(req->http), cluster);
-    if (!cluster->serving || cluster->draining) {
-        enum err err = cluster->draining ? ERR_STOPPING : ERR_STARTING;
-        why_set(&why, err, "this node is not ready; see GET /readyz?verbose");
-        reply_problem(req, err, &why);
-        return;
+    cluster->draining |= http_is_stopping(req->http);
+
+    struct node_ready_result checks[NODE_READY_CHECKS];
+    node_check_ready(cluster, checks);
+    for (size_t i = 0; i < NODE_READY_CHECKS; i++) {
+        if (checks[i].err != OK) {
+            reply_problem(req, why_set(&why, ERR_UNREADY, "this node is not ready; see GET /readyz?verbose"), &why);
+            return;
+        }
     }
 
     reply_json_take(req, 200, JTREE_OBJECT({"status", jtree_text("ok")}));

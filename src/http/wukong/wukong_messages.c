@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Imitates the HTTP routes with which WuKongIM, another chat server, sends, reads and deletes messages, so that its
- * clients can use Lethe. Three differences are intended: a send is answered only after its commit, a page has the flag
- * `more` only if more messages exist, and a read sees every write that was acknowledged before.
+/* Imitates the HTTP routes with which WuKongIM, another chat server, sends, reads and deletes messages.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
  * A sync is WuKongIM's request for a page of messages. The preview of a delete is a read that finds the ranges which
  * it would delete. A forgotten channel is an empty one that was removed together with its name. An undo is a restore
- * that takes back chosen deletes. The id of a conversation of two users depends on the acting user, so
- * wukong_read_body_channel is told which JSON member names that user. */
+ * that takes back chosen deletes. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -29,52 +26,45 @@ static void start_read(struct request *req, request_handler *next)
     request_wait_calls(req, &req->call, /* count */ 1, next);
 }
 
-/* ---- POST /message/send ---------------------------------------------------------------------------- */
-/* Reads the flags of the optional member `header` into message->header. */
-static enum err read_header_flags(const struct jvalue *object, struct message_body *message, struct why *why)
+/* Reads the optional member login_uid into *ret_uid, and sets req->channel and req->slot as that user means them. */
+static enum err read_login_and_channel(struct request *req, const struct jvalue *object, struct bytes *ret_uid,
+                                       struct why *why)
 {
-    static const char *const names[] = {
-        [WUKONG_NO_PERSIST] = "no_persist", [WUKONG_RED_DOT] = "red_dot", [WUKONG_SYNC_ONCE] = "sync_once"};
+    enum err err = json_fields_string(object, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, ret_uid, why);
+    return err == OK ? wukong_read_body_channel(req, object, *ret_uid, why) : err;
+}
+
+/* ---- POST /message/send ---------------------------------------------------------------------------- */
+/* Reads the optional member `header` into message->header. */
+static enum err read_header(const struct request *req, const struct jvalue *object, struct message_body *message,
+                            struct why *why)
+{
     const struct jvalue *header = jvalue_find(object, "header");
     if (header == NULL || header->kind == JVALUE_NULL)
         return OK;
     if (header->kind != JVALUE_OBJECT)
         return why_set(why, ERR_BAD_PARAMETER, "'header' must be an object");
 
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        uint64_t value = 0;
-        enum err err = json_fields_number(header, names[i], 0, UINT8_MAX, &value, /* ret_has */ NULL, why);
-        if (err != OK)
-            return err;
-        message->header[i] = (uint8_t)value;
-    }
-    return OK;
+    uint64_t red_dot = 0;
+    enum err err = wukong_check_members(req, header, "red_dot " WUKONG_UNSUPPORTED_IN_HEADER, why);
+    if (err == OK)
+        err = json_fields_number(header, "red_dot", 0, UINT8_MAX, &red_dot, /* ret_has */ NULL, why);
+    message->header[WUKONG_RED_DOT] = (uint8_t)red_dot;
+    return err;
 }
 
-/* Returns the error for the member `name`, which would restrict who gets a message. */
-static enum err refuse_audience(const char *name, struct why *why)
+/* Like json_fields_string. As in WuKongIM, a string of spaces counts as absent. */
+static enum err read_unless_blank(const struct jvalue *object, const char *name, size_t max, struct bytes *ret,
+                                  struct why *why)
 {
-    return why_set(why, ERR_BAD_PARAMETER,
-                   "'%s' is not supported: every message is stored for all readers of its channel", name);
-}
-
-/* Refuses a message that is not meant for the channel's history. A WuKongIM client says so with the flag no_persist or
- * sync_once, or with a list of recipients in `subscribers`. Lethe would store such a message and show it to every
- * reader, against the sender's wish. */
-static enum err check_is_for_all_readers(const struct jvalue *object, const struct message_body *message,
-                                         struct why *why)
-{
-    const struct jvalue *list = jvalue_find(object, "subscribers");
-    bool is_absent = list == NULL || list->kind == JVALUE_NULL;
-    bool is_empty = !is_absent && list->kind == JVALUE_ARRAY && list->count == 0;
-
-    if (message->header[WUKONG_NO_PERSIST] != 0)
-        return refuse_audience("no_persist", why);
-    if (message->header[WUKONG_SYNC_ONCE] != 0)
-        return refuse_audience("sync_once", why);
-    if (!is_absent && !is_empty)
-        return refuse_audience("subscribers", why);
-    return OK;
+    struct bytes text = BYTES_NONE;
+    enum err err = json_fields_string(object, name, max, &text, why);
+    size_t spaces = 0;
+    while (spaces < text.len && text.data[spaces] == ' ')
+        spaces++;
+    if (spaces < text.len)
+        *ret = text;
+    return err;
 }
 
 /* Decodes the member `payload` from base64 into message->payload, and checks its size. */
@@ -99,16 +89,15 @@ static enum err read_message(struct request *req, struct message_body *message, 
     uint64_t expire = 0, setting = 0;
     enum err err = wukong_parse(req, &object, why);
     if (err == OK)
-        err = wukong_read_body_channel(req, object, "from_uid", why);
+        err = read_unless_blank(object, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &message->from_uid, why);
     if (err == OK)
-        err = read_header_flags(object, message, why);
+        err = wukong_read_body_channel(req, object, wukong_sender(message), why);
+    if (err == OK && req->channel.type == WUKONG_AGENT)
+        err = why_set(why, ERR_BAD_CHANNEL, "'channel_type' 11, a conversation with an agent, is not supported");
     if (err == OK)
-        err = check_is_for_all_readers(object, message, why);
+        err = read_header(req, object, message, why);
     if (err == OK)
-        err = json_fields_string(object, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &message->from_uid, why);
-    if (err == OK)
-        err =
-            json_fields_string(object, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &message->client_msg_no, why);
+        err = read_unless_blank(object, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &message->client_msg_no, why);
     if (err == OK)
         err = json_fields_string(object, "topic", MESSAGE_TOPIC_MAX_BYTES, &message->topic, why);
     if (err == OK)
@@ -144,7 +133,7 @@ static void reply_after_send(struct request *req)
         jwrite_member_u64(out, "message_id", append->message_id);
         jwrite_member_digits(out, "message_idstr", append->message_id);
         jwrite_member_u64(out, "message_seq", append->seq);
-        jwrite_member_string(out, "client_msg_no", message->client_msg_no);
+        wukong_write_client_msg_no(out, message, append->message_id);
         buf_append_string(out, "}}");
         reply_send(req, 200, MEDIA_JSON);
     }
@@ -218,9 +207,7 @@ static void reply_after_sync_read(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    /* If the client's range is empty, such as from seq 5 to before seq 5, the read has fetched no messages, only the
-     * log index for the header below. `answer` then stays an empty page. */
-    enum err err = state->has_empty_range ? OK : request_answer(req, &req->call, /* query */ 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -228,7 +215,7 @@ static void reply_after_sync_read(struct request *req)
 
     struct msg_page page = answer.page;
     /* A header tells the client how recent the data is, as an index in the slot's log. */
-    reply_set_applied_header(req, state->has_empty_range ? req->call.applied_index : page.applied_index);
+    reply_set_applied_header(req, page.applied_index);
     reply_sync(req, state->start_seq, state->end_seq, page.more, page.messages, page.messages_count,
                state->query.descending);
 }
@@ -265,7 +252,7 @@ void wukong_sync_run(struct request *req)
     uint64_t limit = 0, mode = 0;
     enum err err = wukong_parse(req, &object, &why);
     if (err == OK)
-        err = wukong_read_body_channel(req, object, "login_uid", &why);
+        err = read_login_and_channel(req, object, &(struct bytes){0}, &why);
     if (err == OK)
         err = json_fields_number(object, "start_message_seq", 0, HTTP_MAX_INTEGER - 1, &state->start_seq,
                                  /* ret_has */ NULL, &why);
@@ -289,10 +276,11 @@ void wukong_sync_run(struct request *req)
     state->query.limit = (uint32_t)MIN(limit, WUKONG_MAX_LIMIT);
     set_query_range(state);
 
-    /* Add the query to the read, unless set_query_range found that the bounds enclose no seq. The read starts in either
-     * case, because the reply reports how far the slot's log is applied. */
-    if (!state->has_empty_range)
-        request_ask(req, MSG_QUERY_PAGE)->page = state->query;
+    if (state->has_empty_range) {
+        reply_sync(req, state->start_seq, state->end_seq, /* more */ false, NULL, /* count */ 0, /* reversed */ false);
+        return;
+    }
+    request_ask(req, MSG_QUERY_PAGE)->page = state->query;
     start_read(req, reply_after_sync_read);
 }
 
@@ -348,11 +336,28 @@ static void reply_deleted(struct request *req, uint64_t count, uint64_t start, u
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Replies to a delete that may have removed messages. The range of the request may include newer ones by now, so the
+ * reply names what is left to do. */
+static void reply_unfinished(struct request *req, struct range left)
+{
+    struct why why;
+    why_set(&why, ERR_OUTCOME_UNKNOWN,
+            "the messages may or may not be deleted; to try again, delete the seqs %" PRIu64 " to %" PRIu64, left.start,
+            left.end);
+    reply_problem(req, ERR_OUTCOME_UNKNOWN, &why);
+}
+
 /* The last step of POST /messages/deleteRange: replies with what was deleted. */
 static void reply_after_delete(struct request *req)
 {
     struct msg_result *result = req->call.result;
     reply_set_applied_header(req, req->call.applied_index);
+
+    enum err_kind kind = err_kind(req->call.err);
+    if (kind == ERR_KIND_UNKNOWN || (kind == ERR_KIND_REFUSED && req->delete_parts->log_indexes_count > 0)) {
+        reply_unfinished(req, req->delete_parts->remaining[0]);
+        return;
+    }
     if (reply_calls_error(req))
         return;
 
@@ -361,6 +366,8 @@ static void reply_after_delete(struct request *req)
         /* A legal hold forbids deletes in this channel. These two calls write the error reply. */
         delete_parts_held_begin(req, req->delete_parts, result->deleted.hold);
         reply_problem_end(req);
+    } else if (result->deleted.err != OK) {
+        reply_problem(req, result->deleted.err, /* why */ NULL);
     } else {
         reply_deleted(req, result->deleted.deleted_count, result->deleted.start_seq, result->deleted.end_seq);
     }
@@ -449,12 +456,7 @@ void wukong_delete_range_run(struct request *req)
     struct range_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     enum err err = wukong_parse(req, &object, &why);
     if (err == OK)
-        err = wukong_read_body_channel(req, object, "login_uid", &why);
-
-    /* The record of the delete names the user login_uid as the one who asked for it. */
-    if (err == OK)
-        err = json_fields_string(object, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->deletion.origin.operator_name,
-                                 &why);
+        err = read_login_and_channel(req, object, &state->deletion.origin.operator_name, &why);
     if (err == OK)
         err = read_bound(object, "start_msg_seq", "start_message_seq", &state->range.start, &why);
     if (err == OK)

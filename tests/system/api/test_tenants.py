@@ -111,14 +111,15 @@ def tenant_stores(tenant):
     tenant.ask("PUT", "/v1/consumers/own", OWN)
     for room in ROOMS:
         tenant.ask("POST", f"{room}/messages", {"payload": "a", "from_uid": "ann", "client_msg_no": "1"})
-        tenant.ask("POST", f"{room}/messages:batch", {"messages": [{"payload": "b", "from_uid": "bob"}] * 6})
+        batch = [{"payload": "b", "from_uid": "bob", "client_msg_no": str(number)} for number in range(6)]
+        tenant.ask("POST", f"{room}/messages:batch", {"messages": batch})
 
 
 def tenant_changes(tenant):
     room, channel = ROOMS[0], {"channel_type": 2, "channel_id": "m-1"}
-    tenant.ask("POST", "/v1/messages:batch", {"messages": [channel | {"payload": "c"}]})
+    tenant.ask("POST", "/v1/messages:batch", {"messages": [channel | {"payload": "c", "client_msg_no": "c"}]})
     tenant.ask("POST", "/message/send", channel | {"payload": "ZA==", "from_uid": "bob", "client_msg_no": "w"})
-    tenant.ask("POST", "/v1/channels/2/m-new/messages", {"payload": "e"})
+    tenant.ask("POST", "/v1/channels/2/m-new/messages", {"payload": "e", "client_msg_no": "e"})
     for dry_run in (True, False):
         tenant.ask("PUT", "/v1/retention/own", OWN | {"max_messages": 1 if dry_run else 99, "dry_run": dry_run})
         tenant.ask("PUT", f"{room}/retention", {"max_age": "9d", "dry_run": dry_run})

@@ -136,39 +136,23 @@ def test_person_channels(daemon):
             expect=200,
         ).json["data"]["message_seq"]
 
-    first, second = sorted(["alice", "bob@x.org"], key=lambda uid: zlib.crc32(uid.encode()), reverse=True)
-    equal(
-        [
-            send("alice", "bob@x.org"),
-            send("bob@x.org", "alice"),
-            send("alice", f"{first}@{second}"),
-            send("bob@x.org", f"{first}@{second}"),
-            send("bob@x.org", f"{second}@{first}"),
-        ],
-        [1, 2, 3, 4, 5],
-    )
-    equal(client.get(path_of((1, f"{first}@{second}")), expect=200).json["last_seq"], 5)
+    first, second = sorted(["alice", "bob"], key=lambda uid: zlib.crc32(uid.encode()), reverse=True)
+    equal([send("alice", "bob"), send("bob", "alice")], [1, 2])
+    equal(client.get(path_of((1, f"{first}@{second}")), expect=200).json["last_seq"], 2)
     for login, peer in [
-        ("alice", "bob@x.org"),
-        ("bob@x.org", "alice"),
-        ("alice", f"{first}@{second}"),
+        ("alice", "bob"),
+        ("bob", "alice"),
         ("", f"{first}@{second}"),
     ]:
         page = sync(client, login_uid=login, channel_id=peer, channel_type=1)
         # Each message has the receiver as its channel.
         equal(
             [(m["from_uid"], m["channel_id"]) for m in page["messages"]],
-            [
-                ("alice", "bob@x.org"),
-                ("bob@x.org", "alice"),
-                ("alice", "bob@x.org"),
-                ("bob@x.org", "alice"),
-                ("bob@x.org", "alice"),
-            ],
+            [("alice", "bob"), ("bob", "alice")],
             login,
         )
         query = f"login_uid={login}&channel_id={peer}&channel_type=1" if login else f"channel_id={peer}&channel_type=1"
-        equal(client.get(f"/channel/max_message_seq?{query}", expect=200).json, {"message_seq": 5})
+        equal(client.get(f"/channel/max_message_seq?{query}", expect=200).json, {"message_seq": 2})
     # In a group, the channel id is used unchanged.
     client.post(
         "/message/send", {"from_uid": "alice", "channel_id": "bob", "channel_type": 2, "payload": ""}, expect=200
@@ -255,11 +239,62 @@ def test_paging_walks(daemon):
         refused(client, "/channel/messagesync", {"channel_id": "wk-walk", "channel_type": 2, **change})
 
 
-def test_other_audiences_are_refused(daemon):
-    for more in [{"header": {"no_persist": 1}}, {"header": {"sync_once": 1}}, {"subscribers": ["u2"]}]:
-        refused(
-            Client(daemon), "/message/send", {"channel_id": "wk-some", "channel_type": 2, "payload": "aGk=", **more}
-        )
+def test_what_is_not_imitated_is_refused(daemon):
+    client, room = Client(daemon), {"channel_id": "wk-some", "channel_type": 2}
+    good = {**room, "payload": "aGk="}
+    for name, value in {
+        "subscribers": ["u2"],
+        "tag_key": "some",
+        "stream_no": "s1",
+        "is_stream": 1,
+        "no_persist": 1,
+        "sync_once": 1,
+        "sender_uid": "ann",
+        "From_UID": "ann",  # WuKongIM ignores the case of names
+        "channel_type": 11,
+    }.items():
+        check(f"'{name}'" in refused(client, "/message/send", {**good, name: value}), name)
+    for name in "no_persist", "sync_once", "No_Persist":
+        check(f"'{name}'" in refused(client, "/message/send", {**good, "header": {name: 1}}), name)
+    for name in "stream_v2", "start_msg_seq":
+        check(f"'{name}'" in refused(client, "/channel/messagesync", {**room, name: 1}), name)
+    equal(sync(client, **room, stream_v2=0)["messages"], [])
+
+    # Clients also send the members that they do not use.
+    for unused in {"subscribers": None, "header": None}, {"subscribers": [], "stream_no": "", "is_stream": 0}:
+        client.post("/message/send", {**good, **unused}, expect=200)
+
+
+def test_no_conversation_is_mistaken_for_another(daemon):
+    client, seqs = Client(daemon), {"start_msg_seq": 1, "end_msg_seq": 1}
+    for uid, peer in ("a@b", "c"), ("a", "b@c"), ("ann", "ann@example.org"):
+        name = {"channel_type": 1, "channel_id": peer}
+        refused(client, "/message/send", {**name, "from_uid": uid, "payload": "aGk="})
+        refused(client, "/channel/messagesync", {**name, "login_uid": uid})
+        refused(client, "/messages/deleteRange", {**name, "login_uid": uid, **seqs})
+
+    # One person is no conversation. A 200 would claim that its messages are deleted.
+    check("'login_uid'" in refused(client, "/messages/deleteRange", {"channel_type": 1, "channel_id": "ann", **seqs}))
+
+
+def test_notices(daemon):
+    client = Client(daemon)
+    for sender in {}, {"from_uid": " "}, {"from_uid": "____system"}:
+        client.post("/message/send", {"channel_type": 1, "channel_id": "una", "payload": "aGk=", **sender}, expect=200)
+    notices = sync(client, login_uid="una", channel_type=1, channel_id="____system")["messages"]
+    equal([(one["from_uid"], one["channel_id"]) for one in notices], [("", "una")] * 3)
+
+
+def test_each_message_has_a_number(daemon):
+    client, room = Client(daemon), {"channel_id": "wk-numbers", "channel_type": 2}
+    sent = [
+        client.post("/message/send", {**room, "payload": "aGk=", "client_msg_no": none}, expect=200).json["data"]
+        for none in (None, "", " ", " ")
+    ]
+    client.send((2, "wk-numbers"))
+    numbers = [one["client_msg_no"] for one in sync(client, **room)["messages"]]
+    equal(numbers[:4], [one["client_msg_no"] for one in sent])
+    equal(len(set(numbers) - {""}), 5)
 
 
 def test_ends(daemon):

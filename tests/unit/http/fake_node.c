@@ -802,7 +802,6 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->self = 1;
     ret->slots_total = FAKE_SLOTS;
     ret->slots_with_leader = FAKE_SLOTS;
-    ret->serving = true;
     ret->slots_full = node->slots_full;
     ret->slots_replaying = node->slots_replaying;
     ret->revision = 3; /* as in fake_placement */

@@ -185,8 +185,7 @@ static void check_properties(json_t *doc, json_t *schema, const char *members, c
     }
 }
 
-/* The members of JSON bodies. WuKongIM's routes without a list ignore unknown ones. The messages of a
- * stream are not in a body. */
+/* The members of JSON bodies. The messages of a stream are not in a body. */
 static void check_members(json_t *doc, const struct route *route, json_t *operation)
 {
     json_t *content = json_object_get(json_object_get(operation, "requestBody"), "content");
@@ -195,7 +194,7 @@ static void check_members(json_t *doc, const struct route *route, json_t *operat
     for (size_t i = 0; i < ARRAY_LEN(types); i++) {
         const char *words = members[i] == NULL || route->takes == TAKES_NONE ? "" : members[i];
         json_t *described = json_object();
-        if (types[i] != NULL && (route->write_problem == NULL || members[i] != NULL))
+        if (types[i] != NULL)
             check_properties(doc, get(types[i], "schema"), words, route->path, described);
         ck_assert_msg(json_object_size(described) == count_words(words), "members of the body of %s %s", route->method,
                       route->path);

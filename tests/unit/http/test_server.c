@@ -113,6 +113,10 @@ START_TEST(delete_of_unknown_outcome_names_its_ranges)
     fake_node_fail(node, NODE_CALL_COMMAND, ERR_OUTCOME_UNKNOWN, 0);
     ck_assert_int_eq(post("/v1/channels/2/room/deletes", "{\"keep\":0}"), 504);
     ck_assert(client_has(&client, "\"ranges\":[{\"start_seq\":1,\"end_seq\":1}]"));
+
+    static const char wide[] = "{\"channel_type\":2,\"channel_id\":\"room\",\"start_msg_seq\":1,\"end_msg_seq\":99}";
+    ck_assert_int_eq(post("/messages/deleteRange", wide), 504);
+    ck_assert(client_has(&client, "delete the seqs 1 to 1\""));
     stop();
 }
 END_TEST
@@ -218,7 +222,8 @@ START_TEST(errors_have_their_status)
     ck_assert(client_has(&client, "Retry-After: 1"));
     /* The body is refused without being parsed. The connection can still be used. */
     ck_assert_int_eq(post(MESSAGES, "no JSON at all"), 503);
-    ck_assert_uint_eq(fake_node_refused_early(node), 2);
+    ck_assert_int_eq(post("/message/send", "no JSON at all"), 503);
+    ck_assert_uint_eq(fake_node_refused_early(node), 3);
     ck_assert_int_eq(ask("GET", MESSAGES, NULL, NULL), 503);
     ck_assert_uint_eq(fake_node_commands(node), 0);
     stop();
@@ -346,6 +351,7 @@ START_TEST(readyz_fails_while_the_log_is_applied)
     fake_node_set_replaying(node, 3);
     ck_assert_int_eq(ask("GET", "/readyz", NULL, NULL), 503);
     ck_assert(client_has(&client, "still being applied in 3 of 16 slots"));
+    ck_assert_int_eq(ask("GET", "/health", NULL, NULL), 503);
     ck_assert_int_eq(ask("GET", "/readyz?exclude=store", NULL, NULL), 200);
     stop();
 }
