@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 # The suites of tests/system. Those for the package and the image are in install.mk and docker.mk.
 
-.PHONY: api-check generated-check clients-check proxy-check
+.PHONY: api-check forwarded-check generated-check clients-check proxy-check
 api-check: all ## test the HTTP API of a running lethed against api/openapi.yaml (T=name)
 	$(Q)$(RUN_SUITE).system.api.run $(T)
+
+forwarded-check: all ## run the tests of api-check through a node that has no replica (T=name)
+	$(Q)$(RUN_SUITE).system.api.without_replica $(T)
 
 generated-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl ## generate Go clients from api/openapi.yaml, and use them; skipped without Go
 	$(Q)$(RUN_SUITE).system.clients.generated

@@ -41,7 +41,7 @@ test: ## five minutes: install what is missing, build, and test units, scenarios
 	    -- requirements-check "clients-check PLACES=fork,loops,cancels,node" \
 	    -- "build: -j$(JOBS) unit-programs" "unit ROUNDS=0.2" scenario
 
-# The first four groups mostly wait, and the others use the processors that are idle meanwhile. Each build folder with a
+# The first five groups mostly wait, and the others use the processors that are idle meanwhile. Each build folder with a
 # sanitizer belongs to one group. The numbers are small, because more of the same finds little: `make soak` runs more.
 test-all: ## a quarter of an hour: install more tools, and run the tests of CI that `make test` leaves out
 	$(Q)scripts/install-deps build test test-all
@@ -50,6 +50,7 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	    -- alerts-check ui-check assistant-check "clients-check PLACES=chromium" readme-check demo-check chat-check \
 	    -- "year DAYS=30 SEED=1" ops-check proxy-check files-check man-check \
 	    -- guide-check "fuzz-live LIVE_SECONDS=6" prosody-check formats-check certificates-check install-check valgrind \
+	    -- forwarded-check \
 	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit ROUNDS=0.2" \
 	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
 	    -- "nice: mutants-quick" "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2" \

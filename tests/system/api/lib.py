@@ -50,6 +50,11 @@ class Client(Connection):
             reply = self.post(f"{path_of(channel)}/messages:batch", {"messages": batch}, expect=200)
             equal(reply.json["failed_count"], 0, "failed")
 
+    def leader(self, channel):
+        """The node that leads the channel's slot. In these tests, it has the only replica."""
+        slot = self.get(path_of(channel), expect=200).json["slot"]
+        return self.get(f"/v1/slots/{slot}", expect=200).json["leader"]
+
     def page(self, channel, query=""):
         return self.get(f"{path_of(channel)}/messages{'?' if query else ''}{query}", expect=200).json
 

@@ -169,7 +169,8 @@ def test_across_channels(daemon):
         channel = (item["channel_type"], item["channel_id"])
         equal((result["channel_type"], result["channel_id"]), channel)
         wanted.setdefault(channel, []).append((result["message_seq"], item["payload"]))
-    check(len({r["slot"] for r in reply["results"]}) > 10)
+    slot_count = client.get("/v1/cluster", expect=200).json["slot_count"]
+    check(len({r["slot"] for r in reply["results"]}) > min(10, slot_count - 1))
     for channel, messages in wanted.items():
         equal([seq for seq, _ in messages], list(range(1, len(messages) + 1)), channel)
         got = client.page(channel)["messages"]

@@ -13,11 +13,12 @@ def test_certificate(daemon):
     channel = (2, "certificate")
     path = path_of(channel)
     client.fill(channel, 20)
+    leader = client.leader(channel)
     client.get("/v1/deletes/0-1/certificate?wait=purged", expect=400)
     # Without `erase`, the purge has time until erasure.deadline.
     later = client.delete(f"{path}/messages?start_seq=1&end_seq=2", expect=200).json["delete_id"]
     refused = client.get(f"/v1/deletes/{later}/certificate?wait=300ms", expect=409).json
-    check(refused["code"] == "conflict" and "node 1 (" in refused["detail"], refused)
+    check(refused["code"] == "conflict" and f"node {leader} (" in refused["detail"], refused)
     now = client.delete(f"{path}/messages?start_seq=3&end_seq=5&erase=1&reason=r&operator=o", expect=200).json
     client.get(f"/v1/deletes/{now['delete_id']}?wait_for=purged&wait=40s", expect=200)
     found = client.get(f"/v1/deletes/{now['delete_id']}/certificate", expect=200).json
@@ -32,9 +33,10 @@ def test_certificate(daemon):
             "reason": "r",
         },
     )
-    equal([part["member"]["node"] for part in found["members"]], [1])
+    equal([part["member"]["node"] for part in found["members"]], [leader])
     key = client.get("/version", expect=200).json["certificate_key"]
-    equal((found["public_key"], found["members"][0]["public_key"]), (key, key))
+    equal(found["public_key"], key)
+    equal(found["members"][0]["public_key"] == key, leader == daemon.id)
     client.get("/v1/deletes/0-999999/certificate", expect=404)
     client.get("/v1/deletes/x/certificate", expect=400)
 
@@ -101,8 +103,11 @@ def test_certificate_of_a_job(daemon):
         (reply.status, found["job"]["operator"], found["job"]["reason"], found["total"]["message_count"]),
         (200, "o", "r", 20),
     )
-    equal([part["member"]["node"] for part in found["members"]], [1])
-    equal(len(found["members"][0]["member"]["slots"].split()), found["job"]["slot_count"])
+    leaders = [client.get(f"/v1/slots/{slot}").json["leader"] for slot in range(found["job"]["slot_count"])]
+    equal(
+        [(part["member"]["node"], len(part["member"]["slots"].split())) for part in found["members"]],
+        [(node, leaders.count(node)) for node in sorted(set(leaders))],
+    )
     check(b"certified" not in reply.body and salt.encode() not in reply.body + client.get(job).body, reply.body)
     equal(found["job"]["names_hash"], hashlib.sha256(f"{salt}\nfrom_uid=certified\n".encode()).hexdigest())
     client.get("/v1/jobs/delete-0123456789abcdef/certificate", expect=404)

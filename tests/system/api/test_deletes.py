@@ -48,7 +48,7 @@ def test_range(daemon):
         },
     )
     equal(answer["delete_id"], f"{answer['slot']}-{answer['log_index']}")
-    equal((answer["applied_nodes"], answer["pending_nodes"]), ([1], []))
+    equal((answer["applied_nodes"], answer["pending_nodes"]), ([client.leader(channel)], []))
     # Repeated and overlapping deletes are harmless.
     again = client.delete(f"{path}/messages?start_seq=5&end_seq=9", expect=200).json
     equal((again["deleted_count"], again["already_deleted_count"]), (0, 5))
@@ -274,11 +274,11 @@ def test_limits(daemon):
 
 def test_status(daemon):
     client = Client(daemon)
-    _, path = filled(client, "delete-status")
+    channel, path = filled(client, "delete-status")
     answer = client.delete(f"{path}/messages?start_seq=1&end_seq=2", expect=200).json
     for query in ["?wait_for=applied", "?wait_for=applied&wait=10s", ""]:
         status = client.get(f"/v1/deletes/{answer['delete_id']}{query}", expect=200).json
-        equal(status["replicas"], [{"node": 1, "state": "applied", "blocked_by": []}])
+        equal(status["replicas"], [{"node": client.leader(channel), "state": "applied", "blocked_by": []}])
         equal((status["applied_everywhere"], status["purged_everywhere"]), (True, False))
         equal(status["ranges"], spans([1, 2]))
     status = client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=purged&wait=100ms", expect=200).json

@@ -44,7 +44,7 @@ def test_a_reply_for_a_channel_names_its_leader(daemon):
         client.ask("POST", f"{channel}/deletes", {"keep": 0}, expect=200),
         client.ask("OPTIONS", channel, expect=204),
     ):
-        equal(reply.headers.get("lethe-leader"), reply.headers["lethe-node"], reply)
+        equal(reply.headers.get("lethe-leader"), str(client.leader((2, "hinted"))), reply)
         equal(reply.headers.get("lethe-slot-count"), str(slot_count), reply)
 
     for target in ("/v1/channels", "/v1/deletes?channel_type=2&channel_id=hinted", "/v1/slots/0"):

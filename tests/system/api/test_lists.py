@@ -167,7 +167,7 @@ def test_channel_state(daemon):
             "message_count": 7,
             "deleted_count": 3,
             "delete_version": 1,
-            "leader": 1,
+            "leader": client.leader(channel),
             "bytes": 8,
         },
     )

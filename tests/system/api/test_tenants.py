@@ -19,7 +19,7 @@ LOG_INDEXES = {"log_index", "applied_index", "lethe-applied-index", "delete_id",
 LOG_INDEXES |= {"message_id", "message_idstr", "channel_number", "etag", "position", "cursor", "next_cursor"}
 # These differ between any two runs, as do times.
 BY_CHANCE = {"date", "x-request-id", "request_id", "lethe-cluster", "cluster", "cluster_id", "content-length"}
-BY_CHANCE |= {"http_address", "incarnation", "certificate_key", "public_key", "signature"}
+BY_CHANCE |= {"address", "http_address", "incarnation", "certificate_key", "public_key", "signature"}
 
 SLOTS = 2
 OWN = {"channel_type": 2, "channel_prefix": "m-"}
