@@ -16,6 +16,7 @@
 #define MSG_MSG_H
 
 #include "msg/types.h"
+#include "msg/work.h"
 #include "store/store.h"
 
 struct msg;

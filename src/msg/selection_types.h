@@ -66,6 +66,9 @@ struct msg_selected {
 struct msg_job_result {
     bool is_busy;      /* the job has not begun, because too many run (RUNNING_JOBS_MAX) */
     uint64_t began_ms; /* of the job; for a repeated command, that of the first */
+    /* After an unfinished END: the last user row that it has examined. Not sent to other nodes */
+    struct bytes last_user;
+    struct channel last_channel;
 };
 
 /* A job that deletes the messages of a selection, in one slot. */

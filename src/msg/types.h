@@ -40,6 +40,7 @@ struct msg_append_result {
      *   and the flags are set.
      * - An imported message at or before the channel's import position is a duplicate with seq 0.
      * - An imported message of a blocked user has `deleted` set, but not `duplicate`.
+     * - TOO_LARGE, for all messages: they name stored messages of more than WORK_PAYLOAD_BYTES.
      * - BUSY: the leader has withheld a payload that is needed after all (apply/withhold.c). Send the message again.
      */
     enum err err;
@@ -104,6 +105,7 @@ struct msg_result {
     struct msg_edit_result edited;          /* EDIT */
     uint64_t floor;                         /* RAISE_FLOOR: the new floor */
     uint64_t removed;                       /* RAISE_FLOOR, DEDUP_GENERATION: number of rows removed */
+    bool is_unfinished;                     /* RAISE_FLOOR, END of a job: a part is left; not sent to other nodes */
     enum err members_err;                   /* MEMBERS: OK, or CONFLICT if the command expected another revision */
     uint64_t members_revision;              /* MEMBERS: the current revision */
     enum consumer_outcome consumer_outcome; /* CONSUMER */

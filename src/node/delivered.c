@@ -17,6 +17,7 @@
 #include "node/internal.h"
 #include "node/notifications/notifications.h"
 #include "node/state/node_state.h"
+#include "node/upkeep/upkeep.h"
 #include "wire/command.h"
 
 /* Sends the packets that have waited for log writes which are now durable (tickets up to durable_seq). Drops packets of
@@ -83,14 +84,12 @@ static void finish_applied_call(struct node *node, struct node_call *call, struc
         return;
     }
 
-    /* A COLLECT call, which removes old delete records, reports how far it got. Any other result may describe appended
-     * messages, which the metrics count. */
     if (result != NULL && call->kind == NODE_CALL_COLLECT) {
-        call->admin->floor_after = result->floor;
-        call->admin->removed = result->removed;
-    } else if (result != NULL) {
-        stats_appends(node, result);
+        delete_log_collected(node_group(node, call->slot), call, result);
+        return;
     }
+    if (result != NULL)
+        stats_appends(node, result);
 
     /* For a change of the cluster's members, member_change_applied ends the call. */
     if (call->kind == NODE_CALL_MEMBER) {
@@ -121,7 +120,9 @@ static void track_deletion(struct group *group, const struct disk_entry *entry)
 
     /* A delete job deletes many messages in steps. A proof records how far all nodes have applied and purged. */
     if (result->kind == COMMAND_DELETE_JOB)
-        delete_job_changed(group, entry->index, entry->payload);
+        delete_job_changed(group, entry->index, entry->payload, result);
+    if (result->kind == COMMAND_RAISE_FLOOR && result->is_unfinished)
+        delete_log_check_soon(group);
     if (result->kind == COMMAND_PROOF)
         proof_applied(group, result->proven);
 }

@@ -29,6 +29,9 @@ enum { SHORT_JOB_BYTES = 64 << 10 };
  * After a restart there can be millions, and disk_watch would mistake such a long job for a write that hangs. */
 enum { LOG_READS_US = NODE_DISK_SLOW_MS * 1000 / 3 };
 
+/* A slot that waits for rows loads further entries from the log only up to this size. */
+enum { LOADED_AHEAD_BYTES = 256 << 10 };
+
 /* The state of one job's reads from the Raft log: a buffer, and the time that the reads have taken. */
 struct log_reads {
     struct store_value value;
@@ -69,7 +72,7 @@ static enum err load_entry(struct node *node, slot_id slot, struct disk_entry *e
 static bool is_about_deletion(uint8_t kind)
 {
     return kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET || kind == COMMAND_DELETE_JOB ||
-           kind == COMMAND_PROOF;
+           kind == COMMAND_PROOF || kind == COMMAND_RAISE_FLOOR;
 }
 
 /* Applies one entry to the state machine. After ERR_CORRUPT or ERR_WOULD_WAIT, the entry has changed nothing. */
@@ -86,6 +89,14 @@ static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *
     bool needs_result = entry->is_wanted || is_about_deletion(kind);
     enum err err =
         msg_apply(node->msg, slot, entry->index, entry->term, payload, needs_result ? &entry->result : NULL, why);
+
+    /* Only a client needs the ranges of a delete, and a job can have very many deletes. */
+    if (err == OK && kind == COMMAND_DELETE && !entry->is_wanted) {
+        entry->result->deleted.ranges = NULL;
+        entry->result->deleted.hold = BYTES_NONE;
+        arena_done(&entry->result->arena);
+        arena_init(&entry->result->arena);
+    }
 
     /* A delete can succeed although the row of one of its messages is damaged. Report the damage, so that it is
      * repaired. */
@@ -150,8 +161,13 @@ static enum err stop_run_for_parking(struct node *node, struct disk_entry *entri
     run->count = applied_count;
 
     uint32_t prefetch_end = applied_count + MIN(run->unapplied_count, (uint32_t)NODE_PREFETCH_ENTRIES);
-    for (uint32_t i = applied_count; err == OK && i < prefetch_end && has_time_to_load(reads, &entries[i]); i++)
+    size_t bytes = 0;
+    for (uint32_t i = applied_count; err == OK && i < prefetch_end && bytes < LOADED_AHEAD_BYTES; i++) {
+        if (!has_time_to_load(reads, &entries[i]))
+            break;
         err = load_entry(node, run->slot, &entries[i], reads, why);
+        bytes += entries[i].payload == NULL ? 0 : blob_bytes(entries[i].payload).len;
+    }
     return err;
 }
 

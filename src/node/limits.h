@@ -96,7 +96,6 @@ enum {
     NODE_CONSUMERS_INTERVAL_MS = 10000, /* interval at which a leader measures the lag of consumers */
     NODE_COLLECT_INTERVAL_MS = 10000,   /* interval at which a leader looks for old delete records */
     NODE_PROVEN_KEEP_MS = 604800000,    /* 7 days: time for a client to fetch a late certificate of erasure */
-    NODE_COLLECT_MAX_RECORDS = 10000,   /* most delete records that one such search reads */
     NODE_PURGE_WAIT_MS = 10000,         /* a purge waits this long for members to receive log entries */
     NODE_PURGE_RETRY_MS = 500,          /* interval at which a purge checks whether old files are gone */
     NODE_PURGE_SNAPSHOT_MS = 50,        /* interval at which a purge checks whether older snapshots are closed */

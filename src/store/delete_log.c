@@ -108,6 +108,25 @@ uint64_t store_count_delete_blocks(const struct row_delete_record *row)
     return visit_seq_index_rows(/* batch */ NULL, /* slot */ 0, row, /* visit */ NULL);
 }
 
+uint64_t store_delete_record_bytes(const struct row_delete_record *row)
+{
+    enum { ROW_BYTES = 64 }; /* of a row in memory, without the channel's id */
+    const struct delete_origin *origin = &row->origin;
+    uint64_t rows = 2 + store_count_delete_blocks(row);
+    return rows * (ROW_BYTES + row->channel.id.len) + row->ranges_count * sizeof(*row->ranges) +
+           origin->request_id.len + origin->operator_name.len + origin->reason.len;
+}
+
+uint64_t store_count_range_rows(struct range range, bool has_messages)
+{
+    uint64_t seqs = range.end - range.start + 1, count = 0;
+    if (has_messages) /* as store_remove_messages */
+        count = seqs < POINT_DELETES_MAX ? seqs : 1;
+    for (uint64_t done = 0; done < seqs; count++)
+        done += UINT64_C(1) << largest_level(range.start + done, seqs - done);
+    return count;
+}
+
 /* Adds an index row. Its key says everything, so its value has only the version and the checksum. */
 static void put_index_row(struct store_batch *batch, enum store_family family, const struct store_key *key)
 {

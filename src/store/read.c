@@ -16,6 +16,7 @@
  *   expire together.
  * - A *snapshot* is a fixed view of the rows; NULL stands for the newest state. The pointers in a returned row point
  *   into the caller's struct store_value. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "store/internal.h"
@@ -37,6 +38,12 @@ void store_value_done(struct store_value *value)
 static _Thread_local uint64_t no_wait_section, sections_count;
 static _Thread_local bool would_have_waited;
 static _Thread_local atomic_uint *reads_count;
+static _Thread_local uint64_t thread_reads;
+
+uint64_t store_thread_reads(void)
+{
+    return thread_reads;
+}
 
 void store_count_reads(atomic_uint *count)
 {
@@ -62,6 +69,7 @@ void engine_begin_read(void)
 
 void engine_end_read(void)
 {
+    thread_reads++;
     advance_read_count(/* step */ 1);
 }
 
@@ -238,6 +246,61 @@ enum err store_get_user_channel(struct store *store, const struct store_snapshot
     if (err == OK)
         err = record_user_channel_decode(key_bytes(&key), buf_bytes(&raw), ret);
     buf_done(&raw);
+    return err;
+}
+
+/* Orders the names of users as their keys do. */
+static int compare_users(const void *a, const void *b)
+{
+    const struct bytes *x = a, *y = b;
+    return x->len != y->len ? (int)x->len - (int)y->len : bytes_compare(*x, *y);
+}
+
+/* Sets has_rows[i] for each of the sorted names. One seek answers for all names up to the row that it finds. */
+static enum err probe_users(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                            const struct bytes *names, uint32_t count, bool *has_rows)
+{
+    const struct engine_ops *ops = store->engine->ops;
+    struct store_key lower, upper, prefix;
+    key_user(&lower, slot, names[0]);
+    key_user(&upper, slot, names[count - 1]);
+    key_end_of_prefix(&upper);
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_USERS,
+                                             key_bytes(&lower), key_bytes(&upper), /* is_scan */ false);
+    ops->iter_first(iter);
+    for (uint32_t i = 0; i < count && iter->valid; i++) {
+        key_user(&prefix, slot, names[i]);
+        if (bytes_compare(iter->key, key_bytes(&prefix)) < 0)
+            ops->iter_seek(iter, key_bytes(&prefix));
+        has_rows[i] = iter->valid && bytes_has_prefix(iter->key, key_bytes(&prefix));
+    }
+    return ops->iter_close(iter);
+}
+
+enum err store_find_users(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, struct bytes users,
+                          struct bytes first, struct store_users *ret)
+{
+    ret->count = 0;
+    for (struct bytes name; selection_next_user(&users, &name);) {
+        assert(ret->count < SELECTION_USERS_MAX);
+        if (compare_users(&name, &first) >= 0)
+            ret->names[ret->count++] = name;
+    }
+    if (ret->count <= 1)
+        return OK;
+    qsort(ret->names, ret->count, sizeof(*ret->names), compare_users);
+
+    /* The first name needs no probe, which would step over the rows that the caller has just removed. */
+    bool has_rows[SELECTION_USERS_MAX] = {true};
+    enum err err = probe_users(store, snapshot, slot, ret->names + 1, ret->count - 1, has_rows + 1);
+    if (err == ERR_CORRUPT && !store_would_have_waited())
+        return OK; /* the damage may concern none of these users; their own iterators will tell */
+
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < ret->count; i++)
+        if (has_rows[i])
+            ret->names[kept++] = ret->names[i];
+    ret->count = kept;
     return err;
 }
 

@@ -502,8 +502,9 @@ enum err record_proof_decode(struct bytes key, struct bytes value, struct row_pr
 /* Returns whether each name in a selection's list of users has a valid length. */
 static bool are_users_valid(struct bytes users)
 {
+    uint32_t count = 0;
     for (struct bytes name; selection_next_user(&users, &name);)
-        if (name.len == 0 || name.len > MESSAGE_FROM_UID_MAX_BYTES)
+        if (++count > SELECTION_USERS_MAX || name.len == 0 || name.len > MESSAGE_FROM_UID_MAX_BYTES)
             return false;
     return true;
 }
@@ -531,7 +532,12 @@ static void delete_job_fields(struct codec *codec, void *row)
     codec_block(codec, &job->channel_numbers, JOB_LIST_MAX * sizeof(uint64_t));
     codec_bool(codec, &job->lists_left_rows);
     codec_block(codec, &job->left_rows, JOB_LIST_MAX * sizeof(uint64_t));
-    codec_bool(codec, &job->lists_user_channels);
+    uint8_t flags = codec_is_reading(codec) ? 0 : job_user_flags(job);
+    codec_u8(codec, &flags, JOB_LISTS_USER_CHANNELS | JOB_ENDS_IN_PARTS);
+    if (codec_is_reading(codec)) {
+        job->lists_user_channels = (flags & JOB_LISTS_USER_CHANNELS) != 0;
+        job->ends_in_parts = (flags & JOB_ENDS_IN_PARTS) != 0;
+    }
     codec_block(codec, &job->user_channels, JOB_USER_CHANNELS_MAX * sizeof(uint64_t));
 
     /* The checks below apply when decoding. These three fields are lists of 8-byte numbers. */

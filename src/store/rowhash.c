@@ -267,7 +267,7 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     add_string(&input, row->channel_numbers);
     add_number(&input, row->lists_left_rows);
     add_string(&input, row->left_rows);
-    add_number(&input, row->lists_user_channels);
+    add_number(&input, job_user_flags(row));
     add_string(&input, row->user_channels);
     return hash_of_input(&input, SEED_DELETE_JOB);
 }

@@ -214,7 +214,16 @@ struct row_delete_job {
     /* For the purge: the channels in which the job's users have written. Empty unless job_concerns_erasures. */
     bool lists_user_channels;
     struct bytes user_channels; /* values of row_channel.number, each as le64 */
+    /* An END has removed only a part of the job's user rows, and has left the job running. */
+    bool ends_in_parts;
 };
+
+/* Returns the byte in which a job's row stores two of its flags. */
+enum { JOB_LISTS_USER_CHANNELS = 1, JOB_ENDS_IN_PARTS = 2 };
+static inline uint8_t job_user_flags(const struct row_delete_job *row)
+{
+    return (row->lists_user_channels ? JOB_LISTS_USER_CHANNELS : 0) | (row->ends_in_parts ? JOB_ENDS_IN_PARTS : 0);
+}
 
 /* Returns whether the job selects by user. This works even after the names of the users were removed from the row:
  * selection.withheld then says that they were there. */
@@ -231,7 +240,7 @@ static inline bool job_concerns_erasures(const struct row_delete_job *row)
 {
     /* A job removes the rows of its users only if it has finished, and has selected their messages of any age. */
     bool has_removed_rows = row->state == DELETE_JOB_DONE && job_has_users(row) && row->selection.before_ms == 0;
-    return row->erases || has_removed_rows;
+    return row->erases || has_removed_rows || row->ends_in_parts;
 }
 
 /* By time_ms, every node had purged the slot up to the log index `purged`. */

@@ -295,6 +295,8 @@ bool store_would_have_waited(void);
 /* Makes this thread increment *count before and after each lookup and iterator move, so the count is odd during a
  * read. Another thread can then distinguish slow work from a read that hangs. NULL stops the counting. */
 void store_count_reads(atomic_uint *count);
+/* Returns the number of lookups and iterator moves that this thread has made. */
+uint64_t store_thread_reads(void);
 
 /* Memory that the pointers in a returned row refer to. Valid until the next read with the same value. */
 struct store_value {
@@ -405,6 +407,11 @@ struct store_iter *store_iter_delete_index(struct store *store, const struct sto
  * rows. */
 struct store_iter *store_iter_delete_blocks(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
 uint64_t store_count_delete_blocks(const struct row_delete_record *row); /* rows that the record has in that index */
+/* Returns about how much memory it takes to write or remove a record with its index rows. That can be a thousand times
+ * the size of the record. Replicas must agree on the result (msg/work.h). */
+uint64_t store_delete_record_bytes(const struct row_delete_record *row);
+/* Returns the most rows that the delete of a range writes for its messages and for the index by seq. */
+uint64_t store_count_range_rows(struct range range, bool has_messages);
 /* The index of edited messages, for the seqs in [from, to]. */
 struct store_iter *store_iter_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct channel channel, uint64_t from, uint64_t to);
@@ -416,6 +423,16 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
  * its id is empty. An empty from_uid selects all users; `after` must then be empty too. */
 struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct bytes from_uid, struct channel after);
+struct store_users {
+    struct bytes names[SELECTION_USERS_MAX];
+    uint32_t count;
+};
+/* Lists the names in `users` (a selection's from_uid) that may have user rows, in the order of their keys, from the name
+ * `first` on (empty: all). That is much cheaper than an iterator for each name. The result points into `users`. A name
+ * whose rows are damaged is listed.
+ * Errors: ERR_DISK_FAILED, ERR_WOULD_WAIT */
+MUST_USE enum err store_find_users(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                   struct bytes users, struct bytes first, struct store_users *ret);
 /* Resumes a scan of all user rows of the slot. The iteration starts after the row of the user `from_uid` in `channel`,
  * which need not exist, and continues through the later users. If from_uid is empty, it starts at the first row. */
 struct store_iter *store_iter_users_after(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,

@@ -185,9 +185,11 @@ enum delete_job_step {
 };
 
 struct command_delete_job {
-    uint8_t step;                           /* enum delete_job_step */
-    struct bytes job;                       /* the job's id, the same in all slots; empty for UNBLOCK */
-    struct selection selection;             /* for BEGIN; UNBLOCK uses only from_uid */
+    uint8_t step;     /* enum delete_job_step */
+    struct bytes job; /* the job's id, the same in all slots; empty for UNBLOCK */
+    /* For BEGIN; UNBLOCK uses only from_uid. An END may name a user and a channel: the user row at which an earlier END
+     * has stopped. */
+    struct selection selection;
     struct delete_origin origin;            /* BEGIN */
     bool blocks, erases;                    /* BEGIN: as in struct row_delete_job (store/rows.h) */
     uint64_t began_ms;                      /* BEGIN: when the job began in slot 0; 0: the time of this command */

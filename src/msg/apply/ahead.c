@@ -131,6 +131,7 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
     /* is_ahead lets the lookups record in msg->absent which rows do not exist. delete_check makes the reads of a delete
      * without deleting. */
     msg->is_ahead = true;
+    msg->compared_bytes = 0;
     if (kind == COMMAND_APPEND)
         err = look_up_append(msg, slot, &command.append, missing, why);
     else

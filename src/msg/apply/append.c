@@ -122,7 +122,9 @@ enum err append_look_up_message(struct msg *msg, struct slot *slot, struct head 
     enum err err = user_look_up(msg, slot, head, message->from_uid, why);
     if (err != OK || !has_client_msg_no(message))
         return err;
-    return dedup_find(msg, slot, head, message, ret_hit, why);
+    err = dedup_find(msg, slot, head, message, ret_hit, why);
+    msg->compared_bytes += ret_hit->payload_bytes;
+    return err;
 }
 
 /* Reads what store_all will need to know about one message, in a part with imported or withheld messages. *ret_found
@@ -163,6 +165,7 @@ static enum err look_up_all(struct msg *msg, struct slot *slot, const struct com
                             struct append_plan *plan, struct why *why)
 {
     enum err err = OK;
+    msg->compared_bytes = 0;
     for (uint32_t p = 0, position = 0; err == OK && p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct plan_part *planned = &plan->parts[p];
@@ -719,13 +722,16 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
 
-    /* The second phase. Two cases store nothing:
+    /* The second phase. Three cases store nothing:
+     * - The first phase has given up.
      * - The leader has removed a payload from the command because it expected a refusal, but the reason is gone. For
      *   example, the sender was blocked, and has been unblocked since. ERR_BUSY makes the client send again.
      * - One message of an atomic append would fail. That must be known first, because store_all cannot be undone. */
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.latest_tails = plan.originals_found != NULL ? map_new() : NULL; /* for the holes of an import */
-    if (lacks_payload(slot, append, &plan))
+    if (has_compared_too_much(msg))
+        fail_all(&plan, ERR_TOO_LARGE);
+    else if (lacks_payload(slot, append, &plan))
         fail_all(&plan, ERR_BUSY);
     else if (atomic && !(passes_atomic_checks(entry, &plan) && passes_block_check(slot, append, &plan)))
         fail_atomic(slot->id, &plan);

@@ -36,6 +36,7 @@
 struct fresh_dedup {
     struct row_dedup row;
     struct hash128 payload_hash;
+    uint64_t payload_bytes;
 };
 
 /* Returns the hash by which the payload of a retry is compared with the first one. For a message in the open batch,
@@ -55,6 +56,7 @@ void dedup_find_in_batch(const struct msg *msg, const struct message_body *messa
 
     hit->found = true;
     hit->row = fresh->row;
+    hit->payload_bytes = fresh->payload_bytes;
     hit->has_other_payload = !hash128_is_equal(fresh->payload_hash, payload_hash(message->payload));
 }
 
@@ -89,7 +91,7 @@ void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struc
     if (msg->fresh == NULL)
         msg->fresh = map_new();
     struct fresh_dedup *fresh = arena_alloc(&msg->fresh_arena, sizeof(*fresh));
-    *fresh = (struct fresh_dedup){*row, payload_hash(payload)};
+    *fresh = (struct fresh_dedup){*row, payload_hash(payload), payload.len};
     void *old = map_put(msg->fresh, bytes_of(&id, sizeof(id)), fresh);
     assert(old == NULL); /* otherwise a retry was stored as a new message */
 }
@@ -175,6 +177,7 @@ static enum err compare_payload(struct msg *msg, const struct head *head, struct
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
                        "cannot read the message of a dedup row of slot %u", head->slot);
 
+    hit->payload_bytes = first.body.payload.len;
     hit->edited = first.edit.log_index != 0;
     hit->has_other_payload = !hit->edited && !hash128_is_equal(payload_hash(first.body.payload), payload_hash(payload));
     return OK;
@@ -202,7 +205,7 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     else if (err == OK)
         err = find_forgotten(msg, slot, ret, why);
     /* If the first message still exists, a true retry must have the same payload. */
-    if (err == OK && ret->found && !ret->deleted)
+    if (err == OK && ret->found && !ret->deleted && !has_compared_too_much(msg))
         err = compare_payload(msg, head, message->payload, ret, why);
 
     if (err == OK && !ret->found)

@@ -15,7 +15,7 @@
  * delete, these messages must stay deleted. So the request leaves a *note*: a record in the delete log that changes
  * nothing in the channel. A repetition of the request adds no second note, so that retries cannot fill the delete log.
  *
- * Other slots wait while a command is applied, so its work is limited to STEPS_MAX. If that is not enough, the command
+ * Other slots wait while a command is applied, so its work is limited (msg/work.h). If that is not enough, the command
  * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
  * command for the rest.
  *
@@ -41,12 +41,8 @@
 #include "msg/apply/expiry.h"
 #include "store/forgotten.h"
 
-/* Work is counted in steps: one for each stored deleted range that is visited. All replicas must use the same
- * values. */
-enum {
-    STEPS_MAX = 10000,  /* about 5 ms */
-    STEPS_OF_RANGE = 10 /* steps for a range that has messages: two rows are read, and at least two are written */
-};
+/* What a range with messages counts towards WORK_DELETE_STEPS: two rows are read, and at least two are written. */
+enum { STEPS_OF_RANGE = 10 };
 
 enum outcome {
     DELETE_BEYOND_LAST, /* refused: a range ends after the last seq, and the command has no COMMAND_CLAMP */
@@ -87,13 +83,17 @@ struct removal {
 
     struct edits edits;
     uint64_t deleted_count, already_deleted, deleted_bytes;
-    uint32_t steps;
+
+    /* What it has used of its budgets. payload_bytes leaves out the ranges with a damaged message at an edge. */
+    uint64_t steps, rows, payload_bytes, damaged_ranges;
 };
 
 /* A new deleted range, while it is merged with its neighbours. */
 struct merge {
     struct row_deleted row;
     bool has_before_start, has_at_end; /* whether row.before_start and row.at_end were copied from a neighbour */
+    uint64_t payload_bytes;            /* of the messages that were read at its edges */
+    bool has_damage;                   /* one of them is damaged */
 };
 
 /* Adds to *sum the size and hash of the messages that a deleted range once held. */
@@ -174,7 +174,8 @@ static enum err message_read_error(const struct head *head, uint64_t seq, enum e
 
 /* Reads the channel's running totals up to and including the message seq, which must not be deleted. seq 0 stands
  * for the point before the first message. */
-static enum err read_totals(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret, struct why *why)
+static enum err read_totals(struct msg *msg, const struct head *head, uint64_t seq, struct merge *merge,
+                            struct totals *ret, struct why *why)
 {
     if (seq == 0) {
         *ret = (struct totals){0};
@@ -191,12 +192,13 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
     /* A damaged row must not prevent the delete. The next message gives the same totals, if its own size and hash are
      * subtracted. The flag tells the node of the damage. */
     if (err == ERR_CORRUPT && totals_from_next(msg, head, seq, ret) == OK) {
-        msg->has_bypassed_damaged_row = true;
+        msg->has_bypassed_damaged_row = merge->has_damage = true;
         return OK;
     }
 
     if (err != OK)
         return message_read_error(head, seq, err, why);
+    merge->payload_bytes += row.body.payload.len;
     *ret = row.totals;
     return OK;
 }
@@ -217,17 +219,19 @@ static enum err read_edge_totals(struct msg *msg, const struct head *head, struc
         if (err == OK) {
             range->before_start = totals_before(head, range->end, &row);
             range->at_end = row.totals;
+            merge->payload_bytes += row.body.payload.len;
             return OK;
         }
         if (err != ERR_CORRUPT)
             return message_read_error(head, range->end, err, why);
+        merge->has_damage = true;
     }
 
     enum err err = OK;
     if (!merge->has_before_start)
-        err = read_totals(msg, head, range->start - 1, &range->before_start, why);
+        err = read_totals(msg, head, range->start - 1, merge, &range->before_start, why);
     if (err == OK && !merge->has_at_end)
-        err = read_totals(msg, head, range->end, &range->at_end, why);
+        err = read_totals(msg, head, range->end, merge, &range->at_end, why);
     return err;
 }
 
@@ -265,7 +269,7 @@ static void absorb(struct merge *merge, const struct row_deleted *neighbour)
  * overlaps or touches, and adds the result to removal->merged. For example, if 3-4 and 8-12 are deleted, the range 5-9
  * gives 3-12. Adds *range itself to removal->live, the ranges whose message rows must be removed.
  *
- * `stored` iterates over the stored deleted ranges. Lowers range->end if the command reaches its limit of STEPS_MAX. */
+ * `stored` iterates over the stored deleted ranges. Lowers range->end if the command reaches WORK_DELETE_STEPS. */
 static enum err merge_range(struct msg *msg, const struct head *head, struct range *range,
                             struct deleted_ranges *stored, struct removal *removal, struct why *why)
 {
@@ -294,7 +298,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
              * command deletes the rest. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
-            if (removal->steps >= STEPS_MAX && ends_inside)
+            if (removal->steps >= WORK_DELETE_STEPS && ends_inside)
                 range->end = merge.row.end = old->end;
             plan_to_replace(msg, head, old, removal);
             absorb(&merge, old);
@@ -304,6 +308,8 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
         has_old = old->end <= range->end && deleted_ranges_advance_to(stored, old->end + 1);
     }
     enum err err = read_edge_totals(msg, head, &merge, why);
+    removal->payload_bytes += merge.has_damage ? 0 : merge.payload_bytes;
+    removal->damaged_ranges += merge.has_damage;
     removal->already_deleted += already_deleted;
     removal->deleted_count += range->end - range->start + 1 - already_deleted;
     removal->merged[removal->merged_count++] = merge.row;
@@ -319,8 +325,23 @@ static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
            stored->current.end >= range.end;
 }
 
+static bool has_budget(const struct removal *removal)
+{
+    return removal->steps < WORK_DELETE_STEPS && removal->rows < WORK_DELETE_ROWS &&
+           removal->payload_bytes < WORK_PAYLOAD_BYTES;
+}
+
+/* Whether other replicas may have used up WORK_PAYLOAD_BYTES, with messages that are damaged here. This replica then
+ * cannot tell where the delete ends. A delete reads no message more than twice. */
+static bool is_budget_unknown(const struct head *head, const struct removal *removal)
+{
+    uint64_t most_bytes = removal->payload_bytes + removal->damaged_ranges * 2 * MESSAGE_PAYLOAD_MAX_BYTES;
+    uint64_t channel_bytes = head->totals.bytes - head->row.deleted_bytes;
+    return MIN(most_bytes, 2 * channel_bytes) >= WORK_PAYLOAD_BYTES;
+}
+
 /* Plans the delete of removal->ranges, and writes nothing: fills *removal with the deleted ranges to store, those that
- * they replace, and the numbers of messages. If the work would exceed STEPS_MAX, shortens removal->ranges to the part
+ * they replace, and the numbers of messages. If the work would exceed a budget, shortens removal->ranges to the part
  * that is planned. */
 static enum err compute_changes(struct msg *msg, const struct head *head, struct removal *removal, struct why *why)
 {
@@ -331,23 +352,31 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
     struct deleted_ranges stored;
     uint32_t count = removal->ranges_count, handled_count = 0;
 
-    /* Edited messages may take half of the command's work. If the ranges have more of them, edits_find shortens the
+    /* If the ranges have too many edited messages, edits_find shortens the
      * ranges and lowers `count`. So it must run first. */
-    enum err err = edits_find(msg, head, ranges, &count, STEPS_MAX / 2, &removal->edits, why);
+    enum err err = edits_find(msg, head, ranges, &count, WORK_DELETE_EDITS, &removal->edits, why);
     removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
     removal->live = arena_alloc(&msg->arena, count * sizeof(*removal->live));
 
     /* Compare each range with the channel's stored deleted ranges. `stored` iterates over these, and reaches one seq
      * beyond each end, because a neighbour that only touches a range must be merged with it too. */
     deleted_ranges_open(&stored, head_rows(msg, head), (struct range){ranges[0].start - 1, ranges[count - 1].end + 1});
-    for (; err == OK && handled_count < count && removal->steps < STEPS_MAX; handled_count++) {
-        if (is_all_deleted(&stored, ranges[handled_count])) {
+    for (; err == OK && handled_count < count && has_budget(removal); handled_count++) {
+        if (is_budget_unknown(head, removal)) {
+            err = why_set(why, ERR_CORRUPT, "too many damaged messages for one delete in slot %u", head->slot);
+            break;
+        }
+
+        bool has_messages = !is_all_deleted(&stored, ranges[handled_count]);
+        if (!has_messages) {
             removal->steps++;
             removal->already_deleted += ranges[handled_count].end - ranges[handled_count].start + 1;
         } else {
             removal->steps += STEPS_OF_RANGE;
             err = merge_range(msg, head, &ranges[handled_count], &stored, removal, why);
         }
+        removal->rows += store_count_range_rows(ranges[handled_count], has_messages);
+
         /* Skipped seqs are stored as deleted ranges, so both branches have counted them as already deleted. Take them
          * out, because they never had a message. */
         removal->already_deleted -= skipped_in(head->row.skipped, ranges[handled_count]);

@@ -43,9 +43,7 @@
 #include "store/raw.h"
 #include "store/ttl.h"
 
-/* The work of one command is limited to FORGET_STEPS_MAX steps. A step is one changed row, or INDEX_ROWS_PER_STEP index
- * rows of a delete record. All replicas must use the same values. */
-enum { FORGET_STEPS_MAX = 2000, INDEX_ROWS_PER_STEP = 10 };
+enum { RECORD_BYTES_PER_STEP = 1024 }; /* see WORK_FORGET_STEPS */
 
 /* The state of one FORGET command while it is applied. */
 struct forget {
@@ -170,16 +168,16 @@ static void put_record(struct msg *msg, struct slot *slot, const struct row_dele
 }
 
 /* Replaces the channel's name in its delete records with a trace. Stops when the command has reached its limit of work
- * (FORGET_STEPS_MAX). The next FORGET command then continues after progress.record_index. */
+ * (WORK_FORGET_STEPS). The next FORGET command then continues after progress.record_index. */
 static enum err anonymize_records(struct forget *forget)
 {
     struct msg *msg = forget->msg;
     struct slot *slot = forget->slot;
     struct store_iter *iter = store_iter_delete_log(msg->store, msg->snapshot, slot->id, &forget->channel,
                                                     forget->progress.record_index + 1, UINT64_MAX);
-    while (forget->steps < FORGET_STEPS_MAX && store_iter_next(iter)) {
+    while (forget->steps < WORK_FORGET_STEPS && store_iter_next(iter)) {
         struct row_delete_record record = *store_iter_delete_record(iter);
-        uint64_t index_rows = store_count_delete_blocks(&record);
+        uint64_t bytes = store_delete_record_bytes(&record);
 
         /* The name is also in the keys of the index rows that point to the record, so overwriting the record is not
          * enough. Remove the record and its index rows, and then write the record again without the name. */
@@ -192,7 +190,7 @@ static enum err anonymize_records(struct forget *forget)
         put_record(msg, slot, &record);
 
         forget->progress.record_index = record.log_index;
-        forget->steps += 1 + index_rows / INDEX_ROWS_PER_STEP;
+        forget->steps += 1 + bytes / RECORD_BYTES_PER_STEP;
     }
     return store_iter_done(iter);
 }
@@ -217,7 +215,7 @@ static void anonymize_dedup_row(struct forget *forget, struct generation *genera
 }
 
 /* Takes the channel's name out of its dedup rows of one generation. The rows are still needed to recognize retries, so
- * they move to the placeholder channel CHANNEL_FORGOTTEN. Each row counts as one step. After FORGET_STEPS_MAX steps,
+ * they move to the placeholder channel CHANNEL_FORGOTTEN. Each row counts as one step. After WORK_FORGET_STEPS steps,
  * the remaining rows are left to the next FORGET. */
 static enum err anonymize_dedup_rows(struct forget *forget, struct generation *generation)
 {
@@ -232,7 +230,7 @@ static enum err anonymize_dedup_rows(struct forget *forget, struct generation *g
 
     struct store_raw *raw = store_raw_open(forget->msg->store, forget->msg->snapshot, &range);
     enum err err = OK;
-    for (; err == OK && forget->steps < FORGET_STEPS_MAX && store_raw_next(raw); forget->steps++) {
+    for (; err == OK && forget->steps < WORK_FORGET_STEPS && store_raw_next(raw); forget->steps++) {
         struct store_row row;
         err = store_row_decode(STORE_DEDUP, store_raw_key(raw), store_raw_value(raw), /* extra */ NULL, &row);
         if (err == OK)
@@ -330,7 +328,7 @@ static enum err remove_name_from_rows(struct forget *forget, const struct head *
 
     /* This command has reached its limit of work, and a later FORGET must continue. The user rows must stay until then:
      * a job that deletes a user's data needs them to find this unfinished channel again. */
-    if (forget->steps >= FORGET_STEPS_MAX)
+    if (forget->steps >= WORK_FORGET_STEPS)
         return err;
 
     for (uint32_t i = 0; err == OK && i < command->users_count; i++)

@@ -6,7 +6,8 @@
  * A job covers the messages of the log entries before its BEGIN. The leader proposes ordinary deletes for them, and
  * then END. END removes the job's users from the index of users (users.c), and their names from the job's own row,
  * unless the user stays blocked. It does not wait for replicas that are down: the slot's proof (proof.c) tells when all
- * have applied it.
+ * have applied it. If the users have too many rows, END removes a part of them and leaves the job running. The leader
+ * then proposes the next END.
  *
  * A job that a legal hold has kept from finishing ends with END_HELD instead. The index of users then keeps its rows,
  * because a later job finds the held messages through them. Someone must begin that job after the hold, which can take
@@ -149,6 +150,29 @@ enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_
     return err;
 }
 
+struct job_limit {
+    uint64_t floor, first_index, count;
+};
+
+static bool count_passed_job(void *arg, const struct job_entry *entry)
+{
+    struct job_limit *limit = arg;
+    if (limit->count++ == 0)
+        limit->first_index = entry->number;
+    if (limit->count > WORK_FLOOR_JOBS)
+        limit->floor = MIN(limit->floor, MAX(entry->number - 1, limit->first_index));
+    return entry->number <= limit->floor;
+}
+
+enum err jobs_limit_floor(struct job_source source, uint64_t old_floor, uint64_t *floor)
+{
+    struct job_limit limit = {.floor = *floor};
+    enum err err = store_visit_jobs(source.store, source.snapshot, source.slot, jobs_changed_after(old_floor),
+                                    count_passed_job, &limit);
+    *floor = limit.floor;
+    return err;
+}
+
 static struct job_source source_of(struct msg *msg, uint32_t slot)
 {
     return (struct job_source){msg->store, msg->snapshot, slot, &msg->arena};
@@ -168,6 +192,7 @@ static uint64_t counted_names_bytes(const struct row_delete_job *row)
 static void add_running(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
 {
     slot->running_jobs++;
+    slot->ending_jobs += row->ends_in_parts;
     slot->running_names_bytes += counted_names_bytes(row);
     slot->running_erasures += row->erases;
     atomic_fetch_add(&msg->running_erasures, row->erases);
@@ -181,6 +206,7 @@ static void remove_running(struct msg *msg, struct slot *slot, const struct row_
     assert_in_tests(slot->running_jobs > 0);
     assert_in_tests(slot->running_names_bytes >= counted_names_bytes(row));
     slot->running_jobs--;
+    slot->ending_jobs -= row->ends_in_parts;
     slot->running_names_bytes -= counted_names_bytes(row);
     slot->running_erasures -= row->erases;
     atomic_fetch_sub(&msg->running_erasures, row->erases);
@@ -399,86 +425,76 @@ static enum err record_selected_channels(struct job_source source, struct row_de
     return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", source.slot);
 }
 
+/* Whether a job that ends in row->state has deleted all messages of its users, and so removes their user rows. */
+static bool removes_user_rows(const struct row_delete_job *row)
+{
+    return row->state == DELETE_JOB_DONE && job_covers_whole_users(row);
+}
+
 /* Sets row->left_rows to the ids of the user rows that an ending job has selected, but leaves in the index of users.
  * The job is about to lose its user names, so only these ids can tell an undo whose messages it selected. row->state
  * must already say how the job ends. */
-static enum err record_remaining_user_rows(struct job_source source, struct row_delete_job *row, struct why *why)
+static void record_remaining_user_rows(struct job_source source, struct row_delete_job *row,
+                                       const struct user_rows *users)
 {
+    if (row->selection.from_uid.len == 0 || users->has_more)
+        return;
+
     struct buf ids = BUF_INIT;
+    for (uint32_t i = 0; i < users->count && !removes_user_rows(row); i++)
+        if (users->items[i].row.log_index < row->log_index)
+            buf_put_le64(&ids, user_row_id(&users->items[i].row));
 
-    /* A job that has deleted all messages of its users also removes their user rows, so none remain. For any other job,
-     * read up to one id more than the limit, to detect a list that is too long. */
-    bool removes_rows = row->state == DELETE_JOB_DONE && job_covers_whole_users(row);
-    enum err err = removes_rows ? OK : user_channels_list(source.store, source.slot, row, JOB_LIST_MAX + 1, &ids, why);
-
-    /* Keep the list only if the job selects by user and the list fits. lists_left_rows tells an empty list from a
-     * missing one. */
-    if (err == OK && row->selection.from_uid.len > 0 && ids.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
+    /* lists_left_rows tells an empty list from one that does not fit. */
+    if (ids.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
         row->lists_left_rows = true;
         row->left_rows = arena_copy(source.arena, buf_bytes(&ids));
     }
     buf_done(&ids);
-    return err;
 }
 
-/* Finds the channels of the selection in which `user` has written, and appends their numeric ids (row.number) to
- * `numbers`. The set `listed` has the same ids, to avoid duplicates. Stops once there are more than
- * JOB_USER_CHANNELS_MAX ids: such a list is too long for the job's row, so the caller discards it. */
-static enum err add_channels_of_user(struct job_source source, const struct selection *selection, struct bytes user,
-                                     struct map *listed, struct buf *numbers)
+/* Appends the number of each channel in `users` once. Stops after JOB_USER_CHANNELS_MAX + 1 of them, so that the caller
+ * notices if they are too many. */
+static enum err list_channels_of_users(struct job_source source, const struct user_rows *users, struct buf *numbers)
 {
     struct store_value value;
     store_value_init(&value);
-    struct store_iter *iter = store_iter_user_channels(source.store, source.snapshot, source.slot, user,
-                                                       /* after: none */ (struct channel){0});
+    struct map *listed = map_new(); /* a set: its values only need to differ from NULL */
 
     enum err err = OK;
-    while (map_count(listed) <= JOB_USER_CHANNELS_MAX && store_iter_next(iter)) {
-        struct channel channel = store_iter_channel(iter);
-        if (!selection_has_channel(selection, channel))
-            continue;
-
+    for (uint32_t i = 0; err == OK && i < users->count && map_count(listed) <= JOB_USER_CHANNELS_MAX; i++) {
         struct row_channel row;
-        err = store_get_channel(source.store, source.snapshot, source.slot, channel, &value, &row);
-        if (err != OK)
-            break;
-
-        /* `listed` is a set: its values only need to differ from NULL. */
-        bool is_new = map_put_u64(listed, row.number, listed) == NULL;
-        if (is_new)
+        err = store_get_channel(source.store, source.snapshot, source.slot, users->items[i].channel, &value, &row);
+        if (err == OK && map_put_u64(listed, row.number, listed) == NULL)
             buf_put_le64(numbers, row.number);
     }
 
-    enum err close_err = store_iter_done(iter);
+    map_free(listed, /* free_value */ NULL);
     store_value_done(&value);
-    return err == OK ? close_err : err;
+    return err;
 }
 
 /* Records in which of the selected channels the users of an ending job have written, as a list of channel numbers in
  * row->user_channels. The purge after an erasure can then clean only these channels. If they are too many,
  * row->lists_user_channels stays false, and the purge cleans the whole slot.
  * row->state must already say how the job ends. */
-static enum err record_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
+static enum err record_user_channels(struct job_source source, struct row_delete_job *row,
+                                     const struct user_rows *users, struct why *why)
 {
     /* Two kinds of jobs that select users need the list (job_concerns_erasures):
      * - An erasure, for its own purge.
      * - An ordinary job that removes its user rows. Suppose that it deletes Ann's messages, and Ann is erased later,
      *   while their bytes are still in the files. Her user rows are gone, so only this list has the channels to
      *   purge. */
-    if (!job_has_users(row) || !job_concerns_erasures(row))
+    if (!job_has_users(row) || !job_concerns_erasures(row) || users->has_more)
         return OK;
 
     struct buf numbers = BUF_INIT;
-    struct map *listed = map_new();
-    enum err err = OK;
-    for (struct bytes users = row->selection.from_uid, name; err == OK && selection_next_user(&users, &name);)
-        err = add_channels_of_user(source, &row->selection, name, listed, &numbers);
-
-    if (err == OK && map_count(listed) <= JOB_USER_CHANNELS_MAX) {
+    enum err err = list_channels_of_users(source, users, &numbers);
+    if (err == OK && numbers.len <= JOB_USER_CHANNELS_MAX * sizeof(uint64_t)) {
         row->lists_user_channels = true;
         row->user_channels = arena_copy(source.arena, buf_bytes(&numbers));
     }
-    map_free(listed, /* free_value */ NULL);
     buf_done(&numbers);
 
     /* ERR_NOT_FOUND means that a user row names a channel that does not exist. The job can still end: it has no list,
@@ -488,45 +504,60 @@ static enum err record_user_channels(struct job_source source, struct row_delete
     return why_set(why, err, "cannot read the channels of a user in slot %u", source.slot);
 }
 
-/* Records in the row of an ending job what its names have selected, because the row is about to lose these names. */
-static enum err record_what_names_selected(struct job_source source, struct row_delete_job *row, struct why *why)
+/* Makes all reads for the end of a job, and returns its next user rows. The job is about to lose its names, so this
+ * records in `row` what they have selected. row->state must already say how the job ends. */
+static enum err read_for_end(struct job_source source, const struct command_delete_job *command,
+                             struct row_delete_job *row, struct user_rows *ret_users, struct why *why)
 {
-    enum err err = record_selected_channels(source, row, why);
+    struct user_row after = {0};
+    if (row->ends_in_parts && removes_user_rows(row)) {
+        const struct selection *place = &command->selection;
+        after.from_uid = place->from_uid;
+        after.channel = (struct channel){(uint8_t)type_filter_get(place->channel_type), place->channel_id};
+    }
+
+    enum err err = user_rows_read(source, &row->selection, &after, ret_users, why);
     if (err == OK)
-        err = record_remaining_user_rows(source, row, why);
-    return err == OK ? record_user_channels(source, row, why) : err;
+        err = record_selected_channels(source, row, why);
+    if (err != OK)
+        return err;
+    record_remaining_user_rows(source, row, ret_users);
+    return record_user_channels(source, row, ret_users, why);
 }
 
-/* Ends a job: fills in its results in `row`, and removes it from the running jobs. The caller sets row->state to the
- * final state before the call, and writes the row afterwards.
- *
- * An ended job loses its user and channel names. `row` must still have them here, because this function looks up the
- * channels and user rows that the names select, and saves their numbers in `row`. */
-static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_delete_job *row,
-                        struct why *why)
+/* Keeps the job `old` running after an END that has handled its user rows only up to `last`. */
+static void postpone_end(struct msg *msg, struct slot *slot, const struct entry *entry,
+                         const struct row_delete_job *old, const struct user_row *last)
+{
+    if (!old->ends_in_parts) {
+        struct row_delete_job row = *old;
+        row.ends_in_parts = true;
+        slot->ending_jobs++;
+        put_job(msg, slot, entry, old, &row);
+    }
+
+    /* No ended job tells a delta that user rows are gone. */
+    slot_put_index(msg, slot, STORE_SLOT_SENDERS_DROPPED, &slot->state.senders_dropped_index, entry->index);
+
+    struct msg_result *result = entry->result;
+    if (result != NULL) {
+        result->is_unfinished = true;
+        result->job.last_user = arena_copy(&result->arena, last->from_uid);
+        result->job.last_channel = (struct channel){last->channel.type, arena_copy(&result->arena, last->channel.id)};
+    }
+}
+
+/* Ends a job: fills in its results in `row`, and removes it from the running jobs. `row` must still have its names. The
+ * caller writes it afterwards. */
+static void end_job(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_delete_job *row)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
     assert(row->state != DELETE_JOB_RUNNING);
-    enum err err = record_what_names_selected(source_of(msg, slot->id), row, why);
-    if (err != OK)
-        return err;
 
-    /* Only a job that has deleted all its messages removes its rows from the index of users. */
-    if (row->state == DELETE_JOB_DONE) {
-        assert(command->step == DELETE_JOB_END); /* after any other end, a later job needs the index of users */
-        struct hash128 removed_hash;
-        err = user_channels_remove(msg->store, msg->batch, slot->id, row, &removed_hash, why);
-        if (err != OK) {
-            entry_discard(msg); /* takes back the removals that are already in the batch */
-            return err;
-        }
-        slot_digest_sub(slot, removed_hash);
-
-        /* The keys of removed rows have user names, and stay in the files until a purge. */
-        bool has_removed_rows = !hash128_is_equal(removed_hash, (struct hash128){0});
-        if (has_removed_rows)
-            store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
-                                   (struct row_purge_marker){entry->index, entry->command->time_ms});
+    /* While this job or another one ends in parts, user rows are gone whose channels no job lists. */
+    if (slot->ending_jobs > 0) {
+        row->lists_user_channels = false;
+        row->user_channels = BYTES_NONE;
     }
 
     row->ended_index = entry->index;
@@ -538,7 +569,6 @@ static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *
     row->held_messages = command->held_messages;
     row->awaits_lift = row->state == DELETE_JOB_HELD; /* to be repeated after the legal hold is lifted */
     remove_running(msg, slot, row);
-    return OK;
 }
 
 /* Applies a command to the existing job `old`, and writes the job's row if it changes. The steps END, END_HELD and
@@ -564,9 +594,19 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
 
     if (ends) {
         assert(old->state == DELETE_JOB_RUNNING); /* a job ends once */
-        enum err err = end_job(msg, slot, entry, &row, why);
+        struct user_rows users;
+        enum err err = read_for_end(source_of(msg, slot->id), &entry->command->delete_job, &row, &users, why);
         if (err != OK)
             return err;
+
+        if (removes_user_rows(&row)) {
+            user_rows_remove(msg, slot, entry, &users, row.log_index);
+            if (users.has_more) {
+                postpone_end(msg, slot, entry, old, &users.last);
+                return OK;
+            }
+        }
+        end_job(msg, slot, entry, &row);
     }
 
     /* Clear the names of an ended job, because they can be personal data. Only the name of a blocked user stays. */
@@ -663,22 +703,13 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
         return err;
 
     /* Only a command that ends a job, and so changes its state, reads more rows. Such a command has exactly one target
-     * job. Repeat the reads of end_job here. Changing `job` is harmless, because it is a copy that is never stored. */
+     * job. Changing `job` is harmless, because it is a copy that is never stored. */
     struct row_delete_job *job = &targets.jobs.rows[0];
     enum delete_job_state state = next_state(job->state, command->step);
     if (state == job->state)
         return OK;
     job->state = (uint8_t)state;
-    err = record_what_names_selected(source_of(reader, slot), job, why);
-    if (err != OK || state != DELETE_JOB_DONE)
-        return err;
-
-    /* A finished job also reads its user rows, in order to remove them. */
-    struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
-    err =
-        user_channels_remove(reader->store, batch, slot, job, /* ret_removed_hash, unused */ &(struct hash128){0}, why);
-    store_batch_free(batch);
-    return err;
+    return read_for_end(source_of(reader, slot), command, job, &(struct user_rows){0}, why);
 }
 
 /* ---- raising the floor of the delete log ------------------------------------------------------ */

@@ -47,6 +47,9 @@ MUST_USE enum err jobs_find_id(struct job_source source, struct bytes id, struct
  * user is in neither list. */
 MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor,
                                     struct expired_jobs *ret, struct why *why);
+/* Lowers *floor until it passes at most WORK_FLOOR_JOBS ended jobs after old_floor, or only the jobs that one entry has
+ * changed. */
+MUST_USE enum err jobs_limit_floor(struct job_source source, uint64_t old_floor, uint64_t *floor);
 /* Postpones the expiry of `jobs`, which a legal hold kept from finishing. Their rows must stay as a reminder to repeat
  * them after the hold is lifted. A job expires by the age of its row's last change, so this writes each row again,
  * with the index and time of `entry`, the log entry that is being applied. */

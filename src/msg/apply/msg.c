@@ -127,7 +127,7 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
      * message in the store, but still get the channel's old last seq from the cache. */
     heads_publish(msg);
     enum err err = store_write(msg->store, msg->batch, /* sync */ false, why);
-    msg->batch_count_after_last_entry = 0;
+    msg->batch_count_after_last_entry = msg->batch_bytes_after_last_entry = 0;
 
     /* Tell this node's retention scheduler which channels to check for expired messages. The checks read the store, so
      * the rows must be written first. */
@@ -147,6 +147,7 @@ static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index,
 {
     assert(index > slot->applied.index);
     msg->batch_count_after_last_entry = store_batch_count(msg->batch);
+    msg->batch_bytes_after_last_entry = store_batch_bytes(msg->batch);
     slot->applied.index = index;
     slot->applied.term = term;
     recent_end_entry(msg->recent, slot->id, index); /* the cache of the latest changes now has this entry */
@@ -272,10 +273,12 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
     }
 
     const struct hash128 digest_before = slot->applied.digest;
+    uint64_t reads_before = store_thread_reads();
     enum err err = run_command(msg, slot, entry, why);
     if (err == OK) {
         /* If the command names a forgotten channel, the name is in the Raft log again, and must be purged again. */
         request_purge_if_channel_absent(msg, slot, entry);
+        work_count_entry(msg, entry->command->kind, store_thread_reads() - reads_before);
         err = finish_entry(msg, slot, entry->index, entry->term, why);
     } else { /* the entry may be applied again, so it must have changed nothing */
         assert_in_tests(store_batch_count(msg->batch) == msg->batch_count_after_last_entry);

@@ -34,20 +34,9 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
 
     /* floor_raised takes the command's own log index as an upper limit. That index is unknown here, so set no limit. */
     struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
-
-    /* The records of deletes that clients have requested can be kept longer than other records. So struct floor has two
-     * limits, and the command removes records from two ranges of log indexes (FLOOR_PARTS). The iterator loads and
-     * verifies each record, so the inner loop has nothing else to do. */
-    for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
-        struct range range = floor_passed_range(state.floor, floor, part);
-        struct store_iter *iter = store_iter_delete_log(reader->store, reader->snapshot, slot, /* channel: all */ NULL,
-                                                        range.start, range.end);
-        while (store_iter_next(iter))
-            continue;
-        err = store_iter_done(iter);
-    }
+    err = floor_limit(reader, slot, state.floor, &floor, why); /* reads the records */
     if (err != OK)
-        return why_set(why, err, "cannot read the delete log of slot %u", slot);
+        return err;
 
     /* Read the jobs and the proofs too, and discard the results. */
     err = floor_read_jobs(reader, slot, state.floor, floor, &(struct expired_jobs){0}, &(struct job_rows){0}, why);

@@ -160,6 +160,10 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
                                     struct why *why)
 {
     struct row_message row;
+    if (has_compared_too_much(msg)) { /* the message may be a deleted one, so the leader must withhold it */
+        *ret = (struct msg_append_result){.err = ERR_TOO_LARGE, .seq = original->seq, .deleted = true};
+        return OK;
+    }
 
     /* Find the message, or the deleted range that has its seq. The seqs 1 to first_deleted_end are known to be deleted,
      * and need no read. */
@@ -188,6 +192,8 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
     if (message_err != OK)
         return why_set(why, message_err == ERR_NOT_FOUND ? ERR_CORRUPT : message_err,
                        "cannot read message %" PRIu64 " in slot %u", original->seq, head->slot);
+
+    msg->compared_bytes += row.body.payload.len;
 
     /* The seq has a stored message. The imported message is a duplicate if its time (if given), fields and payload all
      * match. The payloads cannot be compared in two cases:

@@ -128,6 +128,30 @@ enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint3
     return err == OK ? OK : why_set(why, err, "cannot read the proofs of slot %u", slot);
 }
 
+struct proof_limit {
+    uint64_t old_floor, floor, count;
+};
+
+static bool count_passed_proof(void *arg, const struct row_proof *row)
+{
+    struct proof_limit *limit = arg;
+    if (row->log_index > limit->old_floor && ++limit->count == WORK_FLOOR_PROOFS)
+        limit->floor = MIN(limit->floor, row->log_index);
+    return row->log_index < limit->floor;
+}
+
+enum err proofs_limit_floor(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                            uint64_t old_floor, uint64_t *floor)
+{
+    enum err err = OK;
+    for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
+        struct proof_limit limit = {.old_floor = old_floor, .floor = *floor};
+        err = store_visit_proofs(store, snapshot, slot, scope, /* from the first */ 0, count_passed_proof, &limit);
+        *floor = limit.floor;
+    }
+    return err;
+}
+
 enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum purge_scope scope,
                        struct msg_proof *ret, struct why *why)
 {

@@ -18,5 +18,9 @@ MUST_USE enum err proofs_find(struct store *store, const struct store_snapshot *
  * Errors: those of store_visit_proofs */
 MUST_USE enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
                                     struct hash128 *ret_removed_hash, struct why *why);
+/* Lowers *floor until it passes at most WORK_FLOOR_PROOFS proofs of each scope after old_floor.
+ * Errors: those of store_visit_proofs */
+MUST_USE enum err proofs_limit_floor(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                     uint64_t old_floor, uint64_t *floor);
 
 #endif

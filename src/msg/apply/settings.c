@@ -98,6 +98,40 @@ struct range floor_passed_range(struct floor old, struct floor raised, int part)
     return (struct range){old.index + 1, raised.index};
 }
 
+/* Lowers *last to the record with which those between the two floors reach WORK_FLOOR_BYTES. */
+static enum err limit_records(struct msg *msg, uint32_t slot, struct floor old, struct floor raised, uint64_t *last)
+{
+    enum err err = OK;
+    uint64_t bytes = 0;
+    for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
+        struct range range = floor_passed_range(old, raised, part);
+        struct store_iter *iter = store_iter_delete_log(msg->store, msg->snapshot, slot, /* channel */ NULL,
+                                                        range.start, MIN(range.end, *last));
+        while (bytes < WORK_FLOOR_BYTES && store_iter_next(iter)) {
+            bytes += store_delete_record_bytes(store_iter_delete_record(iter));
+            if (bytes >= WORK_FLOOR_BYTES)
+                *last = store_iter_number(iter);
+        }
+        err = store_iter_done(iter);
+    }
+    return err;
+}
+
+enum err floor_limit(struct msg *msg, uint32_t slot, struct floor old, struct floor *floor, struct why *why)
+{
+    uint64_t last = floor->index;
+    enum err err = jobs_limit_floor((struct job_source){msg->store, msg->snapshot, slot, /* arena */ NULL},
+                                    old.requested, &floor->requested);
+    if (err == OK)
+        err = proofs_limit_floor(msg->store, msg->snapshot, slot, old.requested, &floor->requested);
+    if (err == OK)
+        err = limit_records(msg, slot, old, *floor, &last);
+
+    floor->index = MAX(old.index, last);
+    floor->requested = MIN(floor->requested, last);
+    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", slot);
+}
+
 enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
                          struct expired_jobs *ret_expired, struct job_rows *ret_running, struct why *why)
 {
@@ -109,13 +143,15 @@ enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struc
 /* Discards the oldest part of the slot's delete log: removes the delete records, proofs and ended jobs between the
  * slot's current floor and the new `floor`, and stores the new floor. Adds the number of removed records to
  * *removed_count. The caller sets floor.kept_count to the slot's current count; this function computes the new
- * count. */
+ * count. It stops below `floor` if that is too much work. */
 static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
                             uint64_t *removed_count, struct why *why)
 {
     struct expired_jobs expired;
     struct job_rows running;
     enum err err = msg_apply_flush(msg, why); /* records may be in the open batch */
+    if (err == OK)
+        err = floor_limit(msg, slot->id, slot->state.floor, &floor, why);
     if (err == OK)
         err = floor_read_jobs(msg, slot->id, slot->state.floor, floor, &expired, &running, why);
     if (err != OK)
@@ -196,7 +232,9 @@ enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *ent
         err = raise_floor(msg, slot, floor, entry, &removed_count, why);
 
     if (err == OK && entry->result != NULL) {
-        entry->result->floor = floor.index;
+        const struct floor reached = slot->state.floor;
+        entry->result->floor = reached.index;
+        entry->result->is_unfinished = reached.index < floor.index || reached.requested < floor.requested;
         entry->result->removed = removed_count;
     }
     return err;

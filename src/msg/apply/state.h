@@ -64,7 +64,7 @@ struct slot_state {
     uint64_t seq_base;              /* the first message of a channel gets the seq after this one */
     uint64_t last_forget_index;     /* log index of the last FORGET that changed rows; 0: none */
     uint64_t name_key;              /* the key of pseudonyms (store/forgotten.h); set by the first FORGET */
-    uint64_t senders_dropped_index; /* log index of the last DROP_SENDERS that removed user rows; 0: none */
+    uint64_t senders_dropped_index; /* log index of the last removal of user rows that ended no job; 0: none */
     struct msg_proven proven;
     uint64_t channels, delete_records;
     uint64_t members_revision; /* revision of the member table; 0: there is none */
@@ -88,6 +88,7 @@ struct slot {
     uint32_t user_jobs_count, user_jobs_capacity;
     uint64_t running_jobs, running_names_bytes; /* limited by RUNNING_JOBS_MAX and RUNNING_NAMES_MAX_BYTES */
     uint32_t running_erasures;                  /* those of the running jobs that have `erases` */
+    uint32_t ending_jobs;                       /* those that have `ends_in_parts` */
     struct blocks *blocks; /* borrowed from msg. NULL in needed.c, whose lookups treat no user as blocked */
     /* owned; for each generation, the ids of its dedup rows (dedup_ids.c); NULL: unknown, so lookups read the store */
     struct dedup_ids *ids[MSG_GENERATIONS_MAX];
@@ -140,6 +141,9 @@ struct msg {
     struct store_batch *batch;             /* owned */
     uint64_t batch_no;                     /* number of the open batch */
     uint64_t batch_count_after_last_entry; /* store_batch_count of the open batch after the last complete entry */
+    uint64_t batch_bytes_after_last_entry; /* likewise store_batch_bytes */
+    struct msg_work work_peaks[COMMAND_KIND_LAST + 1];
+    uint64_t compared_bytes; /* the earlier payloads with which the current append was compared */
     struct list heads_lru;
     atomic_uint_fast64_t heads_bytes, head_hits, head_misses; /* statistics of `heads`; any thread may read them */
     struct map *fresh;             /* owned; dedup id -> dedup row in the open batch; NULL: none */
@@ -192,6 +196,16 @@ struct entry {
 /* Takes back the changes of the entry that is being applied. The entry must have written the open batch before its
  * first change. */
 void entry_discard(struct msg *msg);
+
+/* work.c: call it when the changes of an entry are in the open batch, before the entry counts as complete. */
+void work_count_entry(struct msg *msg, uint8_t kind, uint64_t rows_read);
+
+/* Whether the current append is refused, and so must read no more messages. A small append can name a large message
+ * thousands of times. A true retry carries each payload itself, and stays below the limit unless edits made them grow. */
+static inline bool has_compared_too_much(const struct msg *msg)
+{
+    return msg->compared_bytes > WORK_PAYLOAD_BYTES;
+}
 
 /* slot.c */
 /* Returns the slot, and loads its state from the store if it is not in memory yet. */
@@ -293,6 +307,7 @@ struct dedup_hit {
     bool deleted;           /* its message was deleted */
     bool has_other_payload; /* the payloads differ. Never set with `deleted`: none is left to compare */
     bool edited;            /* its message was edited. Never set with `has_other_payload`: the first payload is gone */
+    uint64_t payload_bytes; /* of the first message, if it was compared */
 };
 /* A message whose client_msg_no has a dedup row (`hit`) is normally a retry. But the source of an import may have used
  * one client_msg_no for two messages. Returns whether this is such a second message. In original.c. */
@@ -454,6 +469,8 @@ MUST_USE bool floor_decode(struct bytes value, struct floor *ret);
 void floor_encode(struct floor floor, struct buf *out); /* appends nothing for the floor of a new slot */
 /* Returns the floor after a RAISE_FLOOR command whose entry has the log index `index`. kept_count is not updated. */
 struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index);
+/* Lowers *floor towards `old`, until one command can remove what lies between them. It always leaves some progress. */
+MUST_USE enum err floor_limit(struct msg *msg, uint32_t slot, struct floor old, struct floor *floor, struct why *why);
 /* Whether `record` must leave the delete log when the floor has risen to `floor`. */
 bool floor_removes(struct floor floor, const struct row_delete_record *record);
 /* Returns the log index after which a scan for the delete records above `index` should begin. It is higher than `index`

@@ -403,61 +403,59 @@ void users_free_jobs(struct msg *msg, struct slot *slot)
     free(slot->user_jobs);
 }
 
-/* Whether a user row is in a channel that the job selects, and was last written before the job began. */
-static bool is_selected_row(const struct row_delete_job *job, struct channel channel,
-                            const struct row_user_channel *row)
+/* Adds the row at which `iter` stands to `rows`, if it is selected. */
+static void examine_row(struct arena *arena, const struct selection *selection, struct bytes from_uid,
+                        struct store_iter *iter, struct user_rows *rows)
 {
-    return row->log_index < job->log_index && selection_has_channel(&job->selection, channel);
+    struct channel channel = store_iter_channel(iter);
+    channel.id = arena_copy(arena, channel.id);
+    rows->last = (struct user_row){from_uid, channel, *store_iter_user_channel_row(iter, &(struct bytes){0})};
+    if (!selection_has_channel(selection, channel))
+        return;
+
+    if (rows->count == rows->capacity)
+        rows->items = arena_grow(arena, rows->items, rows->count, &rows->capacity, sizeof(*rows->items));
+    rows->items[rows->count++] = rows->last;
 }
 
-enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *job, uint32_t count_max,
-                            struct buf *ids, struct why *why)
+enum err user_rows_read(struct job_source source, const struct selection *selection, const struct user_row *after,
+                        struct user_rows *ret, struct why *why)
 {
-    uint32_t count = 0;
-    for (struct bytes users = job->selection.from_uid, name; count < count_max && selection_next_user(&users, &name);) {
-        struct store_iter *iter =
-            store_iter_user_channels(store, /* snapshot */ NULL, slot, name, /* from the start */ (struct channel){0});
-        while (count < count_max && store_iter_next(iter)) {
-            struct bytes unused_uid;
-            const struct row_user_channel *found = store_iter_user_channel_row(iter, &unused_uid);
-            if (is_selected_row(job, store_iter_channel(iter), found)) {
-                buf_put_le64(ids, user_row_id(found));
-                count++;
-            }
-        }
+    struct store_users users;
+    uint32_t examined = 0;
+    *ret = (struct user_rows){0};
 
-        enum err err = store_iter_done(iter);
-        if (err != OK)
-            return why_set(why, err, "cannot read the channels of a user in slot %u", slot);
+    enum err err =
+        store_find_users(source.store, source.snapshot, source.slot, selection->from_uid, after->from_uid, &users);
+    for (uint32_t i = 0; err == OK && !ret->has_more && i < users.count; i++) {
+        struct bytes name = users.names[i];
+        struct channel from = bytes_is_equal(name, after->from_uid) ? after->channel : (struct channel){0};
+        struct store_iter *iter = store_iter_user_channels(source.store, source.snapshot, source.slot, name, from);
+        while (!ret->has_more && store_iter_next(iter)) {
+            examine_row(source.arena, selection, name, iter, ret);
+            ret->has_more = ++examined == WORK_JOB_USER_ROWS;
+        }
+        err = store_iter_done(iter);
     }
-    return OK;
+    return err == OK ? OK : why_set(why, err, "cannot read the channels of a user in slot %u", source.slot);
 }
 
-enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
-                              const struct row_delete_job *job, struct hash128 *ret_removed_hash, struct why *why)
+void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *entry, const struct user_rows *rows,
+                      uint64_t begin_index)
 {
-    *ret_removed_hash = (struct hash128){0};
-    if (!job_covers_whole_users(job))
-        /* A job with a time limit leaves the later messages of its users, and these still need their rows. */
-        return OK;
+    bool has_removed = false;
+    for (uint32_t i = 0; i < rows->count; i++) {
+        const struct user_row *one = &rows->items[i];
+        if (one->row.log_index >= begin_index)
+            continue;
 
-    for (struct bytes users = job->selection.from_uid, name; selection_next_user(&users, &name);) {
-        struct store_iter *iter =
-            store_iter_user_channels(store, /* snapshot */ NULL, slot, name, /* from the start */ (struct channel){0});
-        while (store_iter_next(iter)) {
-            struct bytes from_uid;
-            const struct row_user_channel *found = store_iter_user_channel_row(iter, &from_uid);
-            struct channel channel = store_iter_channel(iter);
-            if (is_selected_row(job, channel, found)) {
-                *ret_removed_hash =
-                    hash128_add(*ret_removed_hash, row_user_channel_hash(slot, channel, from_uid, found));
-                store_remove_user_channel(batch, slot, from_uid, channel);
-            }
-        }
-
-        enum err err = store_iter_done(iter);
-        if (err != OK)
-            return why_set(why, err, "cannot read the channels of a user in slot %u", slot);
+        slot_digest_sub(slot, row_user_channel_hash(slot->id, one->channel, one->from_uid, &one->row));
+        store_remove_user_channel(msg->batch, slot->id, one->from_uid, one->channel);
+        has_removed = true;
     }
-    return OK;
+
+    /* The keys of removed rows have user names, and stay in the files until a purge. */
+    if (has_removed)
+        store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
+                               (struct row_purge_marker){entry->index, entry->command->time_ms});
 }

@@ -4,7 +4,7 @@
 #ifndef MSG_USERS_H
 #define MSG_USERS_H
 
-#include "msg/apply/state.h"
+#include "msg/apply/jobs.h"
 
 /* Creates the cache of the (channel, user) pairs that have a user row. Each pair takes 8 of the `bytes`. */
 struct user_filter *user_filter_new(const struct store *store, uint64_t bytes);
@@ -35,15 +35,24 @@ static inline bool job_covers_whole_users(const struct row_delete_job *row)
 {
     return row->selection.before_ms == 0;
 }
-/* Appends to `ids` the user_row_id (as le64) of each user row that the delete job selects, up to count_max rows. A row
- * is selected if its user and its channel match the job, and the row was last written before the job began. A job that
- * ends uses this list to record which rows it leaves behind. */
-MUST_USE enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *job,
-                                     uint32_t count_max, struct buf *ids, struct why *why);
-/* Removes the user rows of a finished job's users, for the selected channels in which they have written nothing since
- * the job began. Sets *ret_removed_hash to the sum of the hashes of the removed rows. */
-MUST_USE enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
-                                       const struct row_delete_job *job, struct hash128 *ret_removed_hash,
-                                       struct why *why);
+
+struct user_row {
+    struct bytes from_uid;
+    struct channel channel;
+    struct row_user_channel row;
+};
+struct user_rows {
+    struct user_row *items;
+    uint32_t count, capacity;
+    bool has_more; /* rows after `last` were not examined */
+    struct user_row last;
+};
+/* Reads the rows that a selection's users have in its channels into source.arena. It begins after the key of `after`
+ * (all zero: at the first row), and examines at most WORK_JOB_USER_ROWS. */
+MUST_USE enum err user_rows_read(struct job_source source, const struct selection *selection,
+                                 const struct user_row *after, struct user_rows *ret, struct why *why);
+/* Removes those of a finished job's rows that were last written before begin_index, the log index of its BEGIN. */
+void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *entry, const struct user_rows *rows,
+                      uint64_t begin_index);
 
 #endif

@@ -43,6 +43,8 @@ enum install_step {
 enum install_part { PART_DELETED_RANGES = 1, PART_MESSAGES, PART_DEDUP_ROW, PART_ROW, PART_DEDUP_SCAN, PART_END };
 
 enum { INSTALL_KEY_MAX_BYTES = 2048 };
+/* A small row can make the sink write thousands of rows. No further row joins a batch of this size. */
+enum { INSTALL_BATCH_SOFT_BYTES = 2 << 20 };
 
 struct install_cursor {
     uint8_t kind, step, part;
@@ -111,6 +113,7 @@ struct chunk_writer {
     struct chunk_out *chunk;
     uint32_t max_rows;
     size_t max_bytes;
+    uint64_t records_bytes; /* store_delete_record_bytes of the records in the chunk */
     bool is_full;
 };
 

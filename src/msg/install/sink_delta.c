@@ -44,7 +44,12 @@
 #include "msg/apply/jobs.h"
 #include "store/ttl.h"
 
-enum { DELETED_RANGES_PER_BATCH = 10000, RECORDS_PER_BATCH = 1000 };
+enum { DELETED_RANGES_PER_BATCH = 10000, EDITS_PER_BATCH = 5000 };
+
+static enum err write_if_large(struct msg_sink *sink, struct why *why)
+{
+    return store_batch_bytes(sink->batch) >= INSTALL_BATCH_SOFT_BYTES ? sink_write_batch(sink, why) : OK;
+}
 
 /* ---- values of the slot ------------------------------------------------------------------------ */
 /* The source has raised its floor to `floor`, and dropped old records from its delete log. Drops the same records on
@@ -53,30 +58,39 @@ enum { DELETED_RANGES_PER_BATCH = 10000, RECORDS_PER_BATCH = 1000 };
 static enum err remove_old_records(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
 {
     enum err err = OK;
-
-    /* Work in rounds of RECORDS_PER_BATCH records, and write the batch between them to keep it small. A round that
-     * finds fewer records has reached the end of `range`. */
-    for (uint32_t count = RECORDS_PER_BATCH; err == OK && count == RECORDS_PER_BATCH;) {
-        struct store_iter *iter =
-            store_iter_delete_log(sink->store, NULL, sink->slot, /* channel */ NULL, range.start, range.end);
-        for (count = 0; count < RECORDS_PER_BATCH && store_iter_next(iter); count++) {
-            const struct row_delete_record *record = store_iter_delete_record(iter);
-            range.start = record->log_index + 1;
-            if (floor_removes(floor, record)) {
-                sink_digest_sub(sink, row_delete_record_hash(sink->slot, record));
-                assert_in_tests(sink->tally.state.delete_records > 0);
-                sink->tally.state.delete_records--;
-                store_remove_delete_record(sink->batch, sink->slot, record);
-            }
+    struct store_iter *iter =
+        store_iter_delete_log(sink->store, NULL, sink->slot, /* channel */ NULL, range.start, range.end);
+    while (err == OK && store_iter_next(iter)) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        if (floor_removes(floor, record)) {
+            sink_digest_sub(sink, row_delete_record_hash(sink->slot, record));
+            assert_in_tests(sink->tally.state.delete_records > 0);
+            sink->tally.state.delete_records--;
+            store_remove_delete_record(sink->batch, sink->slot, record);
+            err = write_if_large(sink, why);
         }
-        err = store_iter_done(iter);
-        if (err != OK)
-            return sink_fault(sink, err, "delete log", why);
-
-        if (count == RECORDS_PER_BATCH)
-            err = sink_write_batch(sink, why);
     }
-    return err;
+    enum err iter_err = store_iter_done(iter);
+    return err == OK && iter_err != OK ? sink_fault(sink, iter_err, "delete log", why) : err;
+}
+
+/* Removes some of the ended jobs between the floors *from and `to`, and raises *from past them. */
+static enum err remove_old_jobs(struct msg_sink *sink, uint64_t *from, uint64_t to, struct why *why)
+{
+    struct arena arena;
+    const struct job_source source = {sink->store, NULL, sink->slot, &arena};
+    enum err err = jobs_limit_floor(source, *from, &to);
+    if (err != OK)
+        return sink_fault(sink, err, "delete jobs", why);
+
+    struct expired_jobs jobs;
+    arena_init(&arena);
+    err = jobs_find_expired(source, *from, to, &jobs, why);
+    if (err == OK)
+        sink_digest_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs.removed));
+    arena_done(&arena);
+    *from = to;
+    return err == OK ? write_if_large(sink, why) : err;
 }
 
 /* Adopts the source's floor, which is encoded in `value`. Removes what the source has removed when it raised its
@@ -96,24 +110,17 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
         err = remove_old_records(sink, floor, floor_passed_range(old, floor, part), why);
 
-    /* Ended jobs and proofs expire when floor.requested passes them. jobs.removed gets the jobs to remove. */
-    struct arena arena;
-    struct expired_jobs jobs;
-    arena_init(&arena);
-    if (err == OK)
-        err = jobs_find_expired((struct job_source){sink->store, NULL, sink->slot, &arena}, old.requested,
-                                floor.requested, &jobs, why);
+    /* Ended jobs and proofs expire when floor.requested passes them. */
+    for (uint64_t from = old.requested; err == OK && from < floor.requested;)
+        err = remove_old_jobs(sink, &from, floor.requested, why);
     struct hash128 removed_proofs_hash = {0};
     if (err == OK)
         err = proofs_remove_old(sink->store, sink->batch, sink->slot, floor.requested, &removed_proofs_hash, why);
 
     if (err == OK) {
         sink_digest_sub(sink, removed_proofs_hash);
-        struct hash128 removed_jobs_hash = jobs_remove(sink->batch, sink->slot, &jobs.removed);
-        sink_digest_sub(sink, removed_jobs_hash);
         sink->tally.state.floor = floor;
     }
-    arena_done(&arena);
     return err;
 }
 
@@ -377,6 +384,31 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
     return remove_edits(sink, channel, to_remove.start, to_remove.end, why);
 }
 
+/* Shortens *range so that it has at most EDITS_PER_BATCH edited messages from the seq `from` on. */
+static enum err limit_edits(struct msg_sink *sink, struct channel channel, uint64_t from, struct row_deleted *range,
+                            struct why *why)
+{
+    if (range->end - from < EDITS_PER_BATCH)
+        return OK;
+
+    uint32_t count = 0;
+    struct store_iter *iter = store_iter_edits(sink->store, NULL, sink->slot, channel, from, range->end);
+    while (count < EDITS_PER_BATCH && store_iter_next(iter))
+        count++;
+    uint64_t seq = store_iter_number(iter);
+    enum err err = store_iter_done(iter);
+
+    if (err == OK && count == EDITS_PER_BATCH) {
+        struct row_message row = {0};
+        err = store_get_message(sink->store, NULL, sink->slot, channel, seq, &sink->value, &row);
+        range->end = seq;
+        range->at_end = row.totals;
+    }
+    if (err == ERR_NOT_FOUND) /* an edit has no message */
+        err = ERR_CORRUPT;
+    return err == OK ? OK : sink_fault(sink, err, "edited messages", why);
+}
+
 /* Stores a received deleted range in place of the existing ranges and messages inside it. */
 static enum err merge_deleted_range(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                                     struct why *why)
@@ -391,9 +423,11 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
     /* The received range can cover more existing ranges than one batch may remove, so work in rounds. Usually one round
      * is enough. remove_inside_range reports how far it has come: it sets cleared.end to the last seq that it has
      * cleared, and cleared.at_end to the running totals at that seq. */
-    for (;;) {
-        struct row_deleted cleared = *received;
-        enum err err = remove_inside_range(sink, row->channel, received, &cleared.end, &cleared.at_end, why);
+    for (uint64_t from = received->start;;) {
+        struct row_deleted part = *received, cleared = *received;
+        enum err err = limit_edits(sink, row->channel, from, &part, why);
+        if (err == OK)
+            err = remove_inside_range(sink, row->channel, &part, &cleared.end, &cleared.at_end, why);
         if (err != OK)
             return err;
         assert_in_tests(cleared.end >= received->start);
@@ -403,11 +437,12 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
         sink_digest_add(sink, row_deleted_hash(sink->slot, row->channel, &cleared));
         if (cleared.end == received->end) {
             store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
-            return OK;
+            return write_if_large(sink, why);
         }
 
         /* Only a part is done. Store it as a valid deleted range, which the next round replaces like any other. */
         store_put_deleted(sink->batch, sink->slot, row->channel, &cleared);
+        from = cleared.end + 1;
         err = sink_write_batch(sink, why);
         if (err != OK)
             return err;

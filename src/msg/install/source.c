@@ -130,6 +130,17 @@ enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind,
 }
 
 /* ---- rows into a chunk --------------------------------------------------------------------------- */
+/* Returns what the sink writes for an encoded delete record; 0 for a damaged one, which the sink refuses. */
+static uint64_t record_bytes(struct bytes key, struct bytes value)
+{
+    struct store_row row;
+    struct buf memory = BUF_INIT;
+    enum err err = store_row_decode(STORE_DELETE_LOG, key, value, &memory, &row);
+    uint64_t ret = err == OK ? store_delete_record_bytes(&row.record) : 0;
+    buf_done(&memory);
+    return ret;
+}
+
 bool source_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value)
 {
     assert_in_tests(!writer->is_full); /* a smaller row must not overtake one that did not fit */
@@ -138,8 +149,9 @@ bool source_add(struct chunk_writer *writer, enum store_family family, struct by
 
     /* The first row of a chunk may exceed the limits. Otherwise a large row could never be sent. Besides the
      * writer's limits, the chunk format has its own, which chunk_out_add checks. */
-    bool is_over_limit =
-        chunk->head.rows.count >= writer->max_rows || chunk->rows.len + key.len + value.len > writer->max_bytes;
+    bool is_over_limit = chunk->head.rows.count >= writer->max_rows ||
+                         chunk->rows.len + key.len + value.len > writer->max_bytes ||
+                         writer->records_bytes >= INSTALL_BATCH_SOFT_BYTES;
     if (is_over_limit && !chunk_out_is_empty(chunk))
         writer->is_full = true;
     else
@@ -147,6 +159,8 @@ bool source_add(struct chunk_writer *writer, enum store_family family, struct by
     if (writer->is_full)
         return false;
 
+    if (family == STORE_DELETE_LOG)
+        writer->records_bytes += record_bytes(key, value);
     writer->at.counts[family]++;
     return true;
 }
@@ -372,6 +386,7 @@ enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_
     writer.chunk = chunk;
     writer.max_rows = max_rows != 0 ? max_rows : WIRE_CHUNK_ROWS_MAX;
     writer.max_bytes = max_bytes != 0 ? max_bytes : WIRE_CHUNK_SOFT_BYTES;
+    writer.records_bytes = 0;
     writer.is_full = false;
 
     /* A step that returns without filling the chunk has sent all its rows. */

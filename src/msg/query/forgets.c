@@ -18,8 +18,11 @@
  */
 #include "msg/query/view.h"
 
-/* A plan examines a quarter of the slot's channels, but at least PLAN_CHANNELS_MIN. */
-enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
+/* A plan examines a quarter of the slot's channels, within these limits. */
+enum { PLAN_CHANNELS_MIN = 20000, PLAN_CHANNELS_MAX = 40000, PLANS_PER_SLOT = 4 };
+/* The memory for the users of a plan, each of whom takes USER_BYTES besides the name. The others are left to the job's
+ * next sweep. */
+enum { PLAN_USERS_MAX_BYTES = 6 << 20, USER_BYTES = 32 };
 
 /* A selected channel without messages: a candidate for a FORGET command. */
 struct channel_to_forget {
@@ -28,7 +31,8 @@ struct channel_to_forget {
     struct bytes selected_user; /* one of the selector's users who has written in the channel; empty: none */
     struct bytes *users;        /* the channel's other users */
     uint32_t users_count, users_capacity;
-    bool has_more_users; /* the channel has more users than one command can name */
+    bool has_more_users; /* the channel has more users than its command names */
+    bool is_held;
 };
 
 struct forget_planner {
@@ -75,6 +79,7 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
     struct buf key = BUF_INIT;
     struct channel_to_forget *candidate = arena_alloc(planner->arena, sizeof(*candidate));
     *candidate = (struct channel_to_forget){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
+    candidate->is_held = holds_covering(&planner->holds, channel) != NULL;
     *planner->candidates_end = candidate;
     planner->candidates_end = &candidate->next;
     map_put(planner->candidates_by_name, channel_key(channel, &key), candidate);
@@ -154,20 +159,13 @@ static void add_user(struct arena *arena, struct channel_to_forget *candidate, s
     candidate->users[candidate->users_count++] = from_uid;
 }
 
-static bool is_selected_user(const struct selection *selection, struct bytes from_uid)
-{
-    for (struct bytes users = selection->from_uid, name; selection_next_user(&users, &name);)
-        if (bytes_is_equal(name, from_uid))
-            return true;
-    return false;
-}
-
 /* Collects the users who have written in each candidate, so that its FORGET command can remove their user rows. Reads
  * the whole index of users once. */
 static enum err collect_users_of_candidates(struct forget_planner *planner, struct why *why)
 {
     const struct view *view = &planner->view;
     struct buf key = BUF_INIT;
+    uint64_t bytes = 0;
     struct store_iter *iter = store_iter_user_channels(view->store, view->snapshot, view->slot,
                                                        /* from_uid */ BYTES_NONE, /* after */ (struct channel){0});
     while (store_iter_next(iter)) {
@@ -184,12 +182,15 @@ static enum err collect_users_of_candidates(struct forget_planner *planner, stru
          * A job that selects a user, say Alice, finds the channel through Alice's user row. Her row must therefore be
          * removed last. So keep her apart in selected_user, and leave one place in the list free. make_commands adds
          * her once all remaining users fit into one command. */
-        if (candidate->selected_user.len == 0 && is_selected_user(&planner->query->selection, from_uid))
+        if (candidate->selected_user.len == 0 && selection_has_user(planner->query->selection.from_uid, from_uid)) {
             candidate->selected_user = arena_copy(planner->arena, from_uid);
-        else if (candidate->users_count < FORGET_USERS_MAX - 1)
+        } else if (!candidate->is_held && candidate->users_count < FORGET_USERS_MAX - 1 &&
+                   bytes < PLAN_USERS_MAX_BYTES) {
             add_user(planner->arena, candidate, arena_copy(planner->arena, from_uid));
-        else
+            bytes += from_uid.len + USER_BYTES;
+        } else {
             candidate->has_more_users = true;
+        }
     }
 
     buf_done(&key);
@@ -208,7 +209,7 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
         /* If the job selects by user, skip a channel in which none of its users has written. */
         if (planner->query->selection.from_uid.len > 0 && candidate->selected_user.len == 0)
             continue;
-        if (holds_covering(&planner->holds, candidate->channel) != NULL) {
+        if (candidate->is_held) {
             ret->has_held = true;
             continue;
         }
@@ -241,7 +242,7 @@ static enum err prepare_planner(struct forget_planner *planner, struct why *why)
         return err;
 
     /* Every plan reads the whole index of users, so make plans large: about PLANS_PER_SLOT of them cover the slot. */
-    planner->channels_max = (uint32_t)MIN(MAX(state.channels / PLANS_PER_SLOT, PLAN_CHANNELS_MIN), UINT32_MAX);
+    planner->channels_max = (uint32_t)MIN(MAX(state.channels / PLANS_PER_SLOT, PLAN_CHANNELS_MIN), PLAN_CHANNELS_MAX);
     return view_read_holds(view, planner->arena, &planner->holds, why);
 }
 

@@ -18,12 +18,15 @@
  * - A query does a limited amount of work. If its answer has `more`, the next query continues at `next` and next_seq.
  */
 #include <stdlib.h>
+#include <string.h>
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
 #include "msg/query/view.h"
 
 enum { ROWS_DEFAULT = 2000 };
+/* An open iterator takes tens of kilobytes. So only this many users keep theirs; the others open one for each row. */
+enum { OPEN_USERS_MAX = 16 };
 
 /* The state of one query. */
 struct selected_search {
@@ -31,7 +34,6 @@ struct selected_search {
     struct store *store;                   /* borrowed */
     const struct store_snapshot *snapshot; /* borrowed */
     struct arena *arena;
-    struct map *users;            /* owned; the names of the selection. NULL: all users */
     struct retention_rules rules; /* in arena; for its legal holds */
     struct msg_selected *ret;
     struct msg_selected_channel *channels; /* in arena; has room for `capacity` items */
@@ -190,7 +192,8 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
         if (is_too_new(walk->query, row))
             break;
 
-        bool is_selected = walk->users == NULL || map_find(walk->users, row->body.from_uid) != NULL;
+        struct bytes users = walk->query->selection.from_uid;
+        bool is_selected = users.len == 0 || selection_has_user(users, row->body.from_uid);
 
         /* If the answer has no room for this message, stop. The next query begins with it. */
         ret->more = has_reached_limit(walk);
@@ -290,21 +293,31 @@ static enum err walk_all_channels(struct selected_search *walk)
 
 /* The channels in which one user has written. */
 struct user_cursor {
-    struct store_iter *iter; /* owned; NULL: no row is left */
-    struct channel channel;  /* of the current row; borrowed from iter */
+    struct bytes name;
+    struct store_iter *iter; /* owned; NULL: not open */
+    bool stays_open, has_row;
+    struct channel channel; /* of the current row; its id is in id_bytes */
     uint64_t first_seq;
+    uint8_t id_bytes[CHANNEL_ID_MAX_BYTES];
 };
 
-/* Moves the cursor to the next channel in which its user has written. After the last channel, closes the iterator and
- * sets cursor->iter to NULL. A damaged row is an error, unless the query asks to skip such rows. */
+/* Moves the cursor to the next channel in which its user has written, or clears has_row. A damaged row is an error,
+ * unless the query asks to skip such rows. */
 static enum err next_user_row(const struct selected_search *walk, struct user_cursor *cursor)
 {
-    struct bytes unused_uid;
-    if (store_iter_next(cursor->iter)) {
-        const struct row_user_channel *row = store_iter_user_channel_row(cursor->iter, &unused_uid);
-        cursor->first_seq = row->first_seq;
-        cursor->channel = store_iter_channel(cursor->iter);
-        return OK;
+    if (cursor->iter == NULL)
+        cursor->iter =
+            skip_damage_if_query_asks(walk, store_iter_user_channels(walk->store, walk->snapshot, walk->query->slot,
+                                                                     cursor->name, cursor->channel));
+
+    cursor->has_row = store_iter_next(cursor->iter);
+    if (cursor->has_row) {
+        struct channel channel = store_iter_channel(cursor->iter);
+        memcpy(cursor->id_bytes, channel.id.data, channel.id.len);
+        cursor->channel = (struct channel){channel.type, bytes_of(cursor->id_bytes, channel.id.len)};
+        cursor->first_seq = store_iter_user_channel_row(cursor->iter, &(struct bytes){0})->first_seq;
+        if (cursor->stays_open)
+            return OK;
     }
 
     enum err err = close_iter_allowing_damage(walk, cursor->iter);
@@ -325,7 +338,7 @@ static const struct user_cursor *user_with_lowest_channel(const struct user_curs
 {
     const struct user_cursor *lowest = NULL;
     for (const struct user_cursor *at = users; at < users + count; at++) {
-        if (at->iter == NULL)
+        if (!at->has_row)
             continue;
         if (lowest == NULL || sorts_before(at->channel, lowest->channel))
             lowest = at;
@@ -338,36 +351,39 @@ static const struct user_cursor *user_with_lowest_channel(const struct user_curs
 static enum err walk_channels_of_users(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
-    struct user_cursor *users = alloc_array(map_count(walk->users), sizeof(*users));
+    struct store_users found;
+    enum err err = store_find_users(walk->store, walk->snapshot, query->slot, query->selection.from_uid,
+                                    /* first */ BYTES_NONE, &found);
+    struct user_cursor *users = alloc_array(found.count, sizeof(*users));
     uint32_t count = 0;
-    enum err err = OK;
 
-    /* Open an iterator for each user in the list from_uid. next_user_row closes it if the user has no row left. */
-    for (struct bytes names = query->selection.from_uid, name; err == OK && selection_next_user(&names, &name);) {
-        users[count].iter = skip_damage_if_query_asks(
-            walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
+    for (uint32_t i = 0; err == OK && i < found.count; i++) {
+        users[count] =
+            (struct user_cursor){.name = found.names[i], .stays_open = count < OPEN_USERS_MAX, .channel = query->next};
         err = next_user_row(walk, &users[count]);
-        if (users[count].iter != NULL)
+        if (users[count].has_row)
             count++;
     }
 
-    /* Each round takes the lowest channel at which any iterator stands, and advances all iterators that stand there. It
+    /* Each round takes the lowest channel at which any cursor stands, and advances all cursors that stand there. It
      * then reads that channel from the earliest message of those users. */
     while (err == OK && !walk->ret->more) {
         const struct user_cursor *lowest = user_with_lowest_channel(users, count);
         if (lowest == NULL)
             break;
 
-        struct channel channel = copy_iter_channel(walk, lowest->iter);
-        uint64_t first_seq = lowest->first_seq;
+        struct channel channel = {lowest->channel.type, arena_copy(walk->arena, lowest->channel.id)};
+        uint64_t first_seq = lowest->first_seq, reopened = 0;
         for (uint32_t i = 0; err == OK && i < count; i++) {
-            if (users[i].iter != NULL && channel_is_equal(users[i].channel, channel)) {
+            if (users[i].has_row && channel_is_equal(users[i].channel, channel)) {
                 first_seq = MIN(first_seq, users[i].first_seq);
+                reopened += !users[i].stays_open;
                 err = next_user_row(walk, &users[i]);
             }
         }
         if (err == OK)
             err = visit_channel(walk, channel, first_seq);
+        walk->examined_rows += reopened;
     }
 
     for (uint32_t i = 0; i < count; i++) {
@@ -385,13 +401,6 @@ static enum err walk_channels(struct selected_search *walk)
     const struct msg_selection_query *query = walk->query;
     enum err err = OK;
 
-    /* selection.from_uid is a list of user names. Put them into a map for fast lookup. Only the keys matter; `walk` is
-     * a dummy value. */
-    if (query->selection.from_uid.len > 0)
-        walk->users = map_new();
-    for (struct bytes names = query->selection.from_uid, name; selection_next_user(&names, &name);)
-        map_put(walk->users, name, walk);
-
     /* The previous answer may have ended in the middle of the channel query->next, so read the rest of its messages
      * first. A client can pass any channel there, so check that the selection includes it. */
     bool resumes_channel = !walk->lists_channels_only && query->next.id.len > 0;
@@ -400,8 +409,7 @@ static enum err walk_channels(struct selected_search *walk)
 
     /* Unless that has filled the answer, go on with the channels after query->next. */
     if (err == OK && !walk->ret->more)
-        err = walk->users == NULL ? walk_all_channels(walk) : walk_channels_of_users(walk);
-    map_free(walk->users, NULL);
+        err = query->selection.from_uid.len == 0 ? walk_all_channels(walk) : walk_channels_of_users(walk);
     return err;
 }
 

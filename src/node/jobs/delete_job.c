@@ -48,7 +48,7 @@
  * backlog of jobs would end at once, and delay sends. */
 enum { ENDS_MAX = 256 };
 
-/* A job passes through these states in order. It is freed when its END is applied. */
+/* A job passes through these states in order. It is freed when its last END is applied. */
 enum job_state {
     JOB_DELETING,   /* its sweeps find messages, and propose DELETE */
     JOB_FORGETTING, /* only with forget_channels: its sweeps find empty channels, and propose FORGET */
@@ -96,6 +96,7 @@ struct running_job {
 
     uint64_t deletes, messages, last_delete_index; /* after DELETING: the totals for its END */
     struct left_behind held;                       /* what its last sweeps have passed */
+    struct selection end_after; /* where its last END has stopped; from_uid and channel_id are owned */
 };
 
 /* The jobs of one slot, and the state of its steps. Valid while this node leads the slot. */
@@ -198,6 +199,8 @@ static void job_free(struct delete_jobs_work *work, struct running_job *job)
     free((void *)job->id.data);
     intern_drop(&work->users, job->users); /* jobs share one copy of the same names */
     free((void *)job->sweep.next_channel.id.data);
+    free((void *)job->end_after.from_uid.data);
+    free((void *)job->end_after.channel_id.data);
     plan_free(&job->plan);
     free(job);
 }
@@ -767,6 +770,7 @@ static enum err propose_end(struct group *group, const struct running_job *job)
     struct command command = {.kind = COMMAND_DELETE_JOB,
                               .delete_job = {.step = is_held ? DELETE_JOB_END_HELD : DELETE_JOB_END,
                                              .job = job->id,
+                                             .selection = job->end_after,
                                              .deletes = job->deletes,
                                              .messages = job->messages,
                                              .last_index = job->last_delete_index,
@@ -941,7 +945,25 @@ static bool ends_job(enum delete_job_step step)
     return step == DELETE_JOB_END || step == DELETE_JOB_END_HELD || step == DELETE_JOB_CANCEL;
 }
 
-void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
+/* Makes the next END of a job due, after one that has removed only a part of its user rows. */
+static void continue_end(struct group *group, struct bytes id, const struct msg_job_result *result)
+{
+    LIST_EACH (at, &led_slot_of(group)->clean) {
+        struct running_job *job = job_at(at);
+        if (!bytes_is_equal(job->id, id))
+            continue;
+
+        free((void *)job->end_after.from_uid.data);
+        free((void *)job->end_after.channel_id.data);
+        job->end_after = (struct selection){.from_uid = copy_of(result->last_user),
+                                            .channel_type = type_filter_of(result->last_channel.type),
+                                            .channel_id = copy_of(result->last_channel.id)};
+        job->state = JOB_CLEAN;
+    }
+}
+
+void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded,
+                        const struct msg_result *result)
 {
     assert(index <= group->applied);
     struct delete_jobs_work *work = group->node->delete_jobs;
@@ -969,6 +991,8 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
         struct running_job *job =
             job_new(work, change->job, &change->selection, &change->origin, index, command.time_ms);
         list_append(&slot->searching, &job->link);
+    } else if (result->is_unfinished) {
+        continue_end(group, change->job, &result->job);
     } else if (ends_job(change->step)) {
         /* A job that has finished its work is in the list `clean`. A cancelled job may still be in `searching`. */
         if (!free_job_with_id(work, &slot->clean, change->job))

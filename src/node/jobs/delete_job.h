@@ -23,6 +23,7 @@ void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret
 void delete_jobs_turn(struct node *node);
 /* Keeps the leader's lists of running jobs up to date. Call it when a DELETE_JOB command, which begins or ends a
  * job, was applied at `index`. encoded is the command, or NULL if it is no longer in memory. */
-void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded);
+void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded,
+                        const struct msg_result *result);
 
 #endif

@@ -231,7 +231,7 @@ static enum err find_old_before(struct node *node, slot_id slot, raft_index fron
 }
 
 /* Step 1: raises both floors of the plan past the old records and jobs that no member needs any more. Reads at most
- * NODE_COLLECT_MAX_RECORDS records. Sets *ret_last_old to the log index of the last old record that it has read, so
+ * what one command removes. Sets *ret_last_old to the log index of the last old record that it has read, so
  * that the caller can tell which members hold up the removal. */
 static enum err raise_past_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
                                raft_index *ret_last_old)
@@ -253,7 +253,7 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
     raft_index last_unneeded = MAX(bounds->applied_by_all, plan->floor_before);
     *ret_last_old = 0;
 
-    for (uint32_t seen = 1; seen <= NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
+    for (uint64_t bytes = 0; bytes < WORK_FLOOR_BYTES && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_dated_old = record->deleted_at_ms < bounds->retention_cutoff_ms;
         if (!is_dated_old && record->log_index >= old_before) {
@@ -262,7 +262,8 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
         }
 
         /* The scan ends at its limit, and the records after this one have not been read. */
-        if (seen == NODE_COLLECT_MAX_RECORDS)
+        bytes += store_delete_record_bytes(record);
+        if (bytes >= WORK_FLOOR_BYTES)
             must_stay_from = record->log_index + 1;
 
         /* The first old record tells how long the removal has been due. */
@@ -273,7 +274,7 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
         *ret_last_old = record->log_index;
         if (record->log_index <= last_unneeded) {
             plan->requested_floor_after = record->log_index;
-            plan->has_hit_scan_limit = seen == NODE_COLLECT_MAX_RECORDS;
+            plan->has_hit_scan_limit = bytes >= WORK_FLOOR_BYTES;
         }
     }
 
@@ -302,16 +303,20 @@ static enum err raise_past_excess(struct group *group, const struct bounds *boun
     if (max_records == 0 || count <= max_records)
         return OK;
 
-    /* Count off the excess records, oldest first, but at most NODE_COLLECT_MAX_RECORDS. The last one is the new
-     * floor. */
-    struct msg_deletes_sum excess = {0};
-    enum err err = msg_sum_deletes(group->node->msg, group->slot, plan->floor_before, bounds->applied_here,
-                                   MIN(count - max_records, (uint64_t)NODE_COLLECT_MAX_RECORDS), &excess, NULL);
+    /* Count off the excess records, oldest first, but at most what one command removes. */
+    struct store_iter *iter = store_iter_delete_log(group->node->store, NULL, group->slot, /* channel */ NULL,
+                                                    plan->floor_before + 1, bounds->applied_here);
+    uint64_t bytes = 0;
+    raft_index last_excess = 0;
+    for (; count > max_records && bytes < WORK_FLOOR_BYTES && store_iter_next(iter); count--) {
+        bytes += store_delete_record_bytes(store_iter_delete_record(iter));
+        last_excess = store_iter_number(iter);
+    }
 
-    plan->floor_after = MAX(plan->floor_after, excess.last_index);
-    plan->may_need_install = excess.last_index > bounds->applied_by_all;
-    plan->has_hit_scan_limit |= excess.count == NODE_COLLECT_MAX_RECORDS;
-    return err;
+    plan->floor_after = MAX(plan->floor_after, last_excess);
+    plan->may_need_install = last_excess > bounds->applied_by_all;
+    plan->has_hit_scan_limit |= bytes >= WORK_FLOOR_BYTES;
+    return store_iter_done(iter);
 }
 
 /* Finds the first job or erasure with a log index in (floor, max_index] that must stay, because its client may still
@@ -519,11 +524,12 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
      * too if it comes before old_before, which is the index of a record with an old date. */
     struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, /* channel */ NULL, front + 1, UINT64_MAX);
     raft_index last_record = 0;
-    for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
+    for (uint64_t bytes = 0; bytes < WORK_FLOOR_BYTES && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->deleted_at_ms >= retention_cutoff_ms && record->log_index >= old_before)
             break;
         last_record = record->log_index;
+        bytes += store_delete_record_bytes(record);
     }
     enum err err = store_iter_done(iter);
 
@@ -584,14 +590,10 @@ void delete_log_each_second(struct group *group)
         delete_log_check_soon(group);
 }
 
-void delete_log_collect(struct group *group, struct node_call *call)
+/* Proposes the next command of an operator's call, or ends the call if nothing can be removed. */
+static void collect_for_call(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-
-    /* A node that does not lead the slot only passes the call on. */
-    if (route_to_leader(group, call))
-        return;
-
     struct collection_plan plan;
     if (!make_plan(group, call->collect.force_floor, &plan)) {
         waiter_finish(node, call, ERR_INTERNAL, "cannot read the delete log");
@@ -599,10 +601,12 @@ void delete_log_collect(struct group *group, struct node_call *call)
     }
 
     /* Prepare the result for the operator; the call owns it. For now it says that the floor has not moved. If a command
-     * is proposed below, delivered.c sets floor_after when that command is applied. */
-    struct node_admin *admin = alloc_zero(sizeof(*admin));
-    call->admin = admin;
-    admin->floor_before = admin->floor_after = plan.floor_before;
+     * is proposed below, delete_log_collected sets floor_after when that command is applied. */
+    if (call->admin == NULL) {
+        call->admin = alloc_zero(sizeof(*call->admin));
+        call->admin->floor_before = call->admin->floor_after = plan.floor_before;
+    }
+    struct node_admin *admin = call->admin;
     admin->held_by_count = plan.held_by_count;
     memcpy(admin->held_by, plan.held_by, sizeof(plan.held_by));
     if (!has_work(&plan)) {
@@ -617,8 +621,26 @@ void delete_log_collect(struct group *group, struct node_call *call)
         return;
     }
 
-    /* The call ends when the command is applied. */
+    if (call->priv.stage == WAITER_PROPOSED) /* it has waited for its previous command */
+        list_remove(&call->priv.link);
     call->priv.index = pos.index;
     call->priv.term = pos.term;
     waiter_add_command(group, call);
+}
+
+void delete_log_collect(struct group *group, struct node_call *call)
+{
+    /* A node that does not lead the slot only passes the call on. */
+    if (!route_to_leader(group, call))
+        collect_for_call(group, call);
+}
+
+void delete_log_collected(struct group *group, struct node_call *call, const struct msg_result *result)
+{
+    call->admin->floor_after = result->floor;
+    call->admin->removed += result->removed;
+    if (result->is_unfinished && raft_role(group->raft) == RAFT_LEADER)
+        collect_for_call(group, call);
+    else
+        waiter_finish(group->node, call, OK, NULL);
 }

@@ -114,7 +114,4 @@ void current_each_second(struct group *group, uint64_t time_ms);
 void dedup_generation_each_second(struct group *group, uint64_t time_ms);
 void delete_log_each_second(struct group *group);
 
-/* Makes the next delete_log_each_second check the slot, without waiting for its interval. */
-void delete_log_check_soon(struct group *group);
-
 #endif

@@ -76,6 +76,10 @@ uint64_t group_log_bytes(const struct group *group);     /* the estimated size o
 /* ---- the delete log -------------------------------------------------------------------------- */
 /* Carries out an operator's NODE_CALL_COLLECT: the leader proposes to remove the old records now. */
 void delete_log_collect(struct group *group, struct node_call *call);
+/* Call it when the command of such a call is applied. Ends the call, or proposes its next command. */
+void delete_log_collected(struct group *group, struct node_call *call, const struct msg_result *result);
+/* Makes the next delete_log_each_second check the slot, without waiting for its interval. */
+void delete_log_check_soon(struct group *group);
 
 /* ---- expiry ---------------------------------------------------------------------------------- */
 /* Updates the schedules of the slots that this node leads, and starts the next search for expired messages. */

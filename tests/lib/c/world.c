@@ -365,6 +365,9 @@ bool machine_disk(struct machine *machine, bool is_lost)
     (void)node_disk_run(job);
     memdisk_bypass_cache(machine->disk, true);
     machine->disk_waits = memdisk_waits(machine->disk) - waits;
+    struct why why;
+    if (part == NODE_DISK_APPLY && msg_check_work(machine->msg, &why) != OK)
+        world_fail(world, "I113: %s", why.text);
     if (world->observer != NULL)
         world->observer->disk_ran(machine, part);
     if (is_lost)

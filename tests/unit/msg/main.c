@@ -20,6 +20,7 @@ Suite *suite_threads(void);
 Suite *suite_speed(void);
 Suite *suite_remote(void);
 Suite *suite_senders(void);
+Suite *suite_work(void);
 
 /* Measurements say nothing with sanitizers. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -30,4 +31,4 @@ Suite *suite_senders(void);
 
 UNIT_MAIN(suite_aged, suite_append, suite_delete, suite_dedup, suite_edit, suite_expiry, suite_feed, suite_forget,
           suite_jobs, suite_page, suite_history, suite_delta, suite_install, suite_threads, suite_remote,
-          suite_original, suite_senders MEASUREMENTS)
+          suite_original, suite_senders, suite_work MEASUREMENTS)

@@ -118,6 +118,7 @@ struct msg_result *rig_apply(struct rig *rig, uint32_t slot, const struct comman
     struct msg_result *result = NULL;
     ck_assert_ok(msg_apply(rig->msg, slot, ++rig->index[slot], 1, blob_bytes(blob), &result, why));
     ck_assert_ptr_nonnull(result);
+    ck_assert_ok(msg_check_work(rig->msg, why));
     blob_unref(blob);
     if (rig->flush_each)
         rig_flush(rig);

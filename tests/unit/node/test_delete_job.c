@@ -490,6 +490,62 @@ START_TEST(a_command_with_an_invalid_stored_name_is_not_proposed)
 }
 END_TEST
 
+START_TEST(the_leader_ends_a_large_job_in_parts)
+{
+    static struct message_body messages[SELECTION_USERS_MAX];
+    static char texts[SELECTION_USERS_MAX][16];
+    struct bytes names[SELECTION_USERS_MAX];
+    struct arena arena;
+    arena_init(&arena);
+    struct world *world = test_world(1, NULL);
+    for (int i = 0; i < SELECTION_USERS_MAX; i++) {
+        (void)snprintf(texts[i], sizeof(texts[i]), "u%d", i);
+        messages[i].from_uid = names[i] = bytes_of_string(texts[i]);
+    }
+    for (char id[] = "a"; id[0] <= 'z'; id[0]++) {
+        const struct command_part part = {test_channel(id), .messages = messages,
+                                          .messages_count = SELECTION_USERS_MAX};
+        struct blob *command = command_encode(&(struct command){COMMAND_APPEND, .append = {&part, 1}});
+        struct test_call call;
+        ck_assert_int_eq(test_call_command(world, 1, &call, 0, command, 2000), OK);
+        test_wait(world, &call, 2000);
+        test_call_done(&call);
+    }
+
+    /* Most rows of these users stay, so each END must begin where the previous one has stopped. */
+    const struct selection selection = {.from_uid = selection_join_users(names, SELECTION_USERS_MAX, &arena),
+                                        .channel_id = bytes_of_string("m")};
+    step(world, 1, &(struct command_delete_job){DELETE_JOB_BEGIN, bytes_of_string("job-1"), .selection = selection});
+    world_run(world, 5000);
+    struct msg_delete_job job = job_of(world, 1, &arena);
+    ck_assert(job.state == DELETE_JOB_DONE && job.messages == SELECTION_USERS_MAX);
+    ck_assert_uint_eq(count_of(world, 1, "u999"), 25);
+    arena_done(&arena);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_forced_collection_continues_until_it_is_done)
+{
+    struct world *world = test_world(1, NULL);
+    for (int i = 0; i <= WORK_FLOOR_JOBS + 1; i++) {
+        char id[16];
+        (void)snprintf(id, sizeof(id), "job-%d", i);
+        step(world, 1, &(struct command_delete_job){DELETE_JOB_BEGIN, bytes_of_string(id), .erases = true});
+    }
+    world_run(world, 20000);
+
+    struct test_call call;
+    ck_assert_int_eq(test_call_admin(world, 1, &call, 0, NODE_CALL_COLLECT, 0, /* force */ true, 5000), OK);
+    test_wait(world, &call, 5000);
+    ck_assert_int_eq(call.call.err, OK);
+    ck_assert_uint_gt(call.call.admin->floor_after, 2 * WORK_FLOOR_JOBS);
+    ck_assert_uint_eq(test_state(world, 1).requested_floor, call.call.admin->floor_after);
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_delete_job(void)
 {
     return UNIT_SUITE("delete_job", 60, a_job_is_proven_when_every_member_has_deleted,
@@ -499,5 +555,6 @@ Suite *suite_delete_job(void)
                       a_job_that_waits_for_a_member_becomes_overdue, a_job_without_progress_becomes_overdue,
                       blocked_work_is_reported_until_it_is_done, an_old_job_is_removed_from_a_slot_without_deletes,
                       a_consumer_that_does_not_confirm_becomes_overdue, a_backlog_ends_in_steps,
-                      a_command_with_an_invalid_stored_name_is_not_proposed);
+                      a_command_with_an_invalid_stored_name_is_not_proposed, the_leader_ends_a_large_job_in_parts,
+                      a_forced_collection_continues_until_it_is_done);
 }

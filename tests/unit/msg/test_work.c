@@ -1,0 +1,435 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The worst log entries that a client can cause. rig_apply fails if an entry exceeds its bound (msg/work.h). */
+#include <stdio.h>
+#include <string.h>
+
+#include "msg/jobs.h"
+#include "store/jobs.h"
+#include "transfer.h"
+#include "unit.h"
+
+Suite *suite_work(void);
+
+enum { RANGES = 1000, MIB = 1 << 20 };
+
+static struct pair pair;
+static struct rig *const rig = &pair.leader;
+static bool is_follower_up;
+static char room[CHANNEL_ID_MAX_BYTES + 1];
+static uint32_t slot;
+
+static void begin(void)
+{
+    pair_open(&pair, 1, /* rocks */ false);
+    is_follower_up = false;
+    memset(room, 'r', CHANNEL_ID_MAX_BYTES);
+    slot = rig_slot(channel_of(room));
+}
+
+static void end(void)
+{
+    (void)rig_check(rig, slot);
+    pair_close(&pair);
+}
+
+/* The result is valid until the next call. */
+static const struct msg_result *apply(struct command command)
+{
+    static struct msg_result *result;
+    msg_result_free(result);
+    if (is_follower_up)
+        msg_result_free(rig_apply(&pair.follower, slot, &command));
+    return result = rig_apply(rig, slot, &command);
+}
+
+static struct bytes name_of(uint32_t number, int len)
+{
+    char text[256];
+    (void)snprintf(text, sizeof(text), "%0*u", len, number);
+    return arena_copy(&rig->arena, bytes_of_string(text));
+}
+
+/* Returns another channel of the slot at each call. */
+static struct channel next_channel(void)
+{
+    static uint32_t number;
+    struct channel ret;
+    do
+        ret = (struct channel){2, name_of(++number, CHANNEL_ID_MAX_BYTES)};
+    while (rig_slot(ret) != slot);
+    return ret;
+}
+
+static const struct msg_append_result *append(struct channel channel, const struct message_body *messages,
+                                              const struct command_original *originals, uint32_t count)
+{
+    const struct command_part part = {channel, .messages = messages, .originals = originals, .messages_count = count};
+    return apply((struct command){COMMAND_APPEND, .append = {&part, 1}})->appends;
+}
+
+static void append_large(const char *client_msg_no)
+{
+    static uint8_t payload[MIB];
+    struct message_body message = message_of("", client_msg_no);
+    message.payload = bytes_of(payload, sizeof(payload));
+    ck_assert_int_eq(append(channel_of(room), &message, NULL, 1)->err, OK);
+}
+
+/* Deletes all but the first of every `width` seqs. Returns the number of commands. */
+static uint32_t delete_ranges(uint32_t count, uint64_t width)
+{
+    struct range ranges[RANGES];
+    for (uint32_t i = 0; i < count; i++)
+        ranges[i] = (struct range){i * width + 2, (i + 1) * width};
+
+    uint32_t commands = 0;
+    for (uint32_t done = 0; done < count; commands++)
+        done += apply((struct command){COMMAND_DELETE, .delete_ = {channel_of(room), ranges + done, count - done}})
+                    ->deleted.ranges_count;
+    return commands;
+}
+
+/* Each range has one message, and about 40 rows in the index of the delete log. */
+static void delete_in_wide_holes(void)
+{
+    const uint64_t width = ORIGINAL_SEQ_MAX / (RANGES + 1);
+    const struct message_body messages[] = {message_of("", NULL), message_of("text", NULL)};
+    for (uint64_t i = 0; i < RANGES; i++) {
+        const struct command_original originals[2] = {{.seq = i * width + 1, .end_seq = (i + 1) * width - 1}};
+        ck_assert_int_eq(append(channel_of(room), messages, originals, 2)->err, OK);
+    }
+    ck_assert_uint_gt(delete_ranges(RANGES, width), 1);
+}
+
+/* Returns the number of commands. */
+static uint32_t raise_floor(void)
+{
+    const struct command command = {COMMAND_RAISE_FLOOR, .raise_floor.floor = rig->index[slot]};
+    uint32_t commands = 1;
+    while (apply(command)->is_unfinished)
+        commands++;
+
+    struct msg_slot_state state;
+    rig_flush(rig);
+    ck_assert_ok(msg_get_slot_state(rig->msg, slot, &state, why));
+    ck_assert(state.requested_floor == command.raise_floor.floor && state.delete_log_count == 0);
+    return commands;
+}
+
+/* Brings the follower up to date. Returns the most that one chunk has written for each of its batches. */
+static uint64_t install(enum msg_install_kind kind)
+{
+    struct transfer transfer;
+    uint64_t most_bytes = 0;
+    rig_flush(rig);
+    rig_flush(&pair.follower);
+    transfer_begin(&transfer, &pair, slot, kind, kind == MSG_INSTALL_DELTA ? pair.follower.index[slot] : 0, 10000);
+    while (!transfer.done) {
+        struct store_stats before, after;
+        store_stats(pair.follower.store, &before);
+        transfer_step(&transfer);
+        store_stats(pair.follower.store, &after);
+        most_bytes = MAX(most_bytes, (after.written_bytes - before.written_bytes) / (after.writes - before.writes));
+    }
+    transfer_finish(&transfer);
+    pair_compare(&pair, slot);
+    return most_bytes;
+}
+
+START_TEST(wide_deletes_are_written_copied_and_removed_in_parts)
+{
+    begin();
+    delete_in_wide_holes();
+    ck_assert_uint_lt(install(MSG_INSTALL_FULL), 6 * MIB);
+    ck_assert_uint_gt(raise_floor(), 2);
+    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), 6 * MIB);
+    end();
+}
+END_TEST
+
+START_TEST(a_delete_counts_the_tombstones_of_short_ranges)
+{
+    begin();
+    pair_fill(&pair, room, 300 * 100, /* both */ true);
+    ck_assert_uint_gt(delete_ranges(300, 100), 1);
+    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), 3 * MIB);
+    end();
+}
+END_TEST
+
+START_TEST(a_delete_counts_the_large_messages_that_it_reads)
+{
+    begin();
+    for (uint32_t i = 0; i < 40; i++) {
+        rig_fill(rig, room, 1);
+        append_large(NULL);
+    }
+    ck_assert_uint_eq(delete_ranges(40, 2), 2);
+    end();
+}
+END_TEST
+
+START_TEST(many_edited_messages_are_removed_in_parts)
+{
+    enum { COUNT = 3 * WORK_DELETE_EDITS };
+    begin();
+    rig_fill(rig, room, COUNT);
+    for (uint64_t seq = 1; seq <= COUNT; seq++)
+        (void)apply((struct command){COMMAND_EDIT, .edit = {channel_of(room), seq, 1, bytes_of_string("new")}});
+    (void)install(MSG_INSTALL_FULL);
+
+    for (uint64_t done = 0; done < COUNT; done += WORK_DELETE_EDITS)
+        ck_assert_uint_eq(rig_delete(rig, room, done + 1, COUNT).deleted_count, WORK_DELETE_EDITS);
+    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), 3 * MIB / 2);
+    end();
+}
+END_TEST
+
+/* The result is the same whether the large message is in the open batch or in the store. */
+START_TEST(an_append_cannot_read_one_large_message_a_thousand_times)
+{
+    static struct message_body messages[1000];
+    static struct command_original originals[1000];
+    for (uint32_t i = 0; i < ARRAY_LEN(messages); i++) {
+        messages[i] = message_of("small", "same");
+        originals[i].seq = 1;
+    }
+    begin();
+    rig->cache_channels = 0; /* a full cache would write the open batch */
+    rig_reopen(rig);
+    append_large("same");
+
+    ck_assert_int_eq(append(channel_of(room), messages, NULL, 1000)->err, ERR_TOO_LARGE);
+    ck_assert_uint_lt(msg_work_peak(rig->msg, COMMAND_APPEND).rows_read, 5);
+    rig_flush(rig);
+    ck_assert_int_eq(append(channel_of(room), messages, originals, 1000)->err, ERR_TOO_LARGE);
+    ck_assert_uint_lt(msg_work_peak(rig->msg, COMMAND_APPEND).rows_read, 50);
+    ck_assert_int_eq(append(channel_of(room), messages, NULL, 1000)->err, ERR_TOO_LARGE);
+    ck_assert_uint_lt(msg_work_peak(rig->msg, COMMAND_APPEND).rows_read, 1000 + 50); /* with the dedup rows */
+    ck_assert_int_eq(append(channel_of(room), messages, NULL, 1)->err, ERR_CLIENT_MSG_NO_REUSED);
+    end();
+}
+END_TEST
+
+START_TEST(the_longest_lists_stay_within_their_bounds)
+{
+    static struct command_part parts[ENTRY_MESSAGES_MAX];
+    static struct command_ttl ttls[DROP_TTLS_MAX];
+    static struct message_body messages[DROP_SENDERS_MAX];
+    static struct bytes users[DROP_SENDERS_MAX];
+    static uint8_t payload[3400];
+    begin();
+    const struct message_body message = {.payload = bytes_of(payload, sizeof(payload)),
+                                         .from_uid = name_of(1, 255),
+                                         .client_msg_no = name_of(1, 128),
+                                         .expire_s = 1};
+    for (uint32_t i = 0; i < DROP_TTLS_MAX; i++)
+        ttls[i] = (struct command_ttl){next_channel(), /* expires_ms */ 1, /* seq */ 9};
+    for (uint32_t i = 0; i < ENTRY_MESSAGES_MAX; i++)
+        parts[i] = (struct command_part){ttls[i].channel, .messages = &message, .messages_count = 1};
+    (void)apply((struct command){COMMAND_APPEND, .append = {parts, ENTRY_MESSAGES_MAX}});
+    (void)apply((struct command){COMMAND_DROP_TTLS, .drop_ttls = {ttls, DROP_TTLS_MAX}});
+
+    for (uint32_t i = 0; i < DROP_SENDERS_MAX; i++)
+        messages[i].from_uid = users[i] = name_of(i, 255);
+    (void)append(channel_of(room), messages, NULL, DROP_SENDERS_MAX);
+    (void)rig_delete(rig, room, 1, DROP_SENDERS_MAX);
+    rig_fill(rig, room, 10000);
+    (void)apply((struct command){COMMAND_DROP_SENDERS,
+                                 .drop_senders = {channel_of(room), DROP_SENDERS_MAX, users, DROP_SENDERS_MAX}});
+    ck_assert_uint_eq(msg_work_peak(rig->msg, COMMAND_DROP_SENDERS).rows_written, DROP_SENDERS_MAX);
+    end();
+}
+END_TEST
+
+START_TEST(forgetting_counts_the_size_of_records)
+{
+    begin();
+    delete_in_wide_holes();
+    (void)rig_delete_ranges(rig, room, &(struct range){1, ORIGINAL_SEQ_MAX}, 1, COMMAND_CLAMP);
+    const struct command forget = {COMMAND_FORGET, .forget = {channel_of(room), .planned_at = rig->index[slot]}};
+    for (uint32_t commands = 0; !apply(forget)->deleted.logged; commands++)
+        ck_assert_uint_lt(commands, 10);
+    end();
+}
+END_TEST
+
+static const struct msg_result *step(uint32_t job, enum delete_job_step what, struct selection selection)
+{
+    return apply((struct command){COMMAND_DELETE_JOB, .delete_job = {(uint8_t)what, name_of(job, 8), selection}});
+}
+
+START_TEST(old_jobs_and_proofs_are_removed_in_parts)
+{
+    begin();
+    is_follower_up = true;
+    for (uint32_t job = 0; job <= WORK_FLOOR_JOBS; job++) {
+        (void)step(job, DELETE_JOB_BEGIN, (struct selection){0});
+        (void)step(job, DELETE_JOB_END, (struct selection){0});
+    }
+    is_follower_up = false;
+    ck_assert_uint_eq(raise_floor(), 2);
+    ck_assert_uint_eq(all_jobs(rig->msg, slot, &rig->arena).count, 0);
+    (void)install(MSG_INSTALL_DELTA);
+
+    for (uint32_t i = 0; i <= WORK_FLOOR_PROOFS; i++)
+        (void)apply((struct command){COMMAND_PROOF, .proof = {rig->index[slot], rig->index[slot], rig->index[slot]}});
+    ck_assert_uint_eq(raise_floor(), 2);
+    end();
+}
+END_TEST
+
+/* 1,000 users with names of different lengths write in each channel. Their messages are deleted. Returns the users. */
+static struct selection leave_user_rows(uint32_t channels)
+{
+    static struct message_body messages[SELECTION_USERS_MAX];
+    struct bytes names[SELECTION_USERS_MAX];
+    for (uint32_t i = 0; i < SELECTION_USERS_MAX; i++)
+        messages[i].from_uid = names[i] = name_of(i, 60 + (int)(i % 3));
+    for (uint32_t i = 0; i < channels; i++) {
+        struct channel channel = next_channel();
+        (void)append(channel, messages, NULL, SELECTION_USERS_MAX);
+        (void)apply((struct command){COMMAND_DELETE, .delete_ = {channel, &(struct range){1, SELECTION_USERS_MAX}, 1}});
+    }
+    return (struct selection){.from_uid = selection_join_users(names, SELECTION_USERS_MAX, &rig->arena)};
+}
+
+/* Proposes END as a leader does. Returns the number of commands. */
+static uint32_t end_job(uint32_t job)
+{
+    struct selection after = {0};
+    for (uint32_t commands = 1;; commands++) {
+        const struct msg_result *result = step(job, DELETE_JOB_END, after);
+        if (!result->is_unfinished)
+            return commands;
+        after = (struct selection){.from_uid = arena_copy(&rig->arena, result->job.last_user),
+                                   .channel_type = type_filter_of(result->job.last_channel.type),
+                                   .channel_id = arena_copy(&rig->arena, result->job.last_channel.id)};
+    }
+}
+
+static uint32_t count_user_rows(void)
+{
+    uint32_t count = 0;
+    rig_flush(rig);
+    struct store_iter *iter = store_iter_user_channels(rig->store, NULL, slot, BYTES_NONE, (struct channel){0});
+    while (store_iter_next(iter))
+        count++;
+    ck_assert_int_eq(store_iter_done(iter), OK);
+    return count;
+}
+
+START_TEST(a_job_with_many_user_rows_ends_in_parts)
+{
+    begin();
+    struct selection users = leave_user_rows(23), elsewhere = users;
+    elsewhere.channel_prefix = bytes_of_string("other");
+    (void)step(1, DELETE_JOB_BEGIN, elsewhere);
+    ck_assert_uint_eq(end_job(1), 3);
+    ck_assert_uint_eq(count_user_rows(), 23000);
+
+    (void)step(2, DELETE_JOB_BEGIN, users);
+    (void)install(MSG_INSTALL_FULL);
+    ck_assert(step(2, DELETE_JOB_END, (struct selection){0})->is_unfinished);
+    (void)install(MSG_INSTALL_DELTA);
+    ck_assert_uint_eq(end_job(2), 2); /* a new leader does not know where the first END has stopped */
+    ck_assert_uint_eq(count_user_rows(), 0);
+    end();
+}
+END_TEST
+
+/* The removed rows no longer lead to their channels, so the next purge of erasures must cover the whole slot. */
+START_TEST(no_job_lists_its_channels_after_a_part_of_an_end)
+{
+    begin();
+    struct selection users = leave_user_rows(11);
+    (void)step(1, DELETE_JOB_BEGIN, users);
+    ck_assert(step(1, DELETE_JOB_END, (struct selection){0})->is_unfinished);
+    rig_flush(rig);
+    rig_reopen(rig);
+    (void)step(2, DELETE_JOB_BEGIN, users);
+    ck_assert_uint_eq(end_job(2), 1);
+    (void)step(1, DELETE_JOB_CANCEL, (struct selection){0});
+
+    rig_flush(rig);
+    struct store_iter *iter = store_iter_delete_jobs(rig->store, NULL, slot);
+    for (int i = 0; i < 2; i++) {
+        ck_assert(store_iter_next(iter));
+        ck_assert(job_concerns_erasures(store_iter_delete_job(iter)));
+        ck_assert(!store_iter_delete_job(iter)->lists_user_channels);
+    }
+    ck_assert_int_eq(store_iter_done(iter), OK);
+    end();
+}
+END_TEST
+
+START_TEST(users_without_rows_cost_no_reads)
+{
+    begin();
+    const struct msg_selection_query query = {.slot = slot, .selection = leave_user_rows(0)};
+    (void)step(1, DELETE_JOB_BEGIN, query.selection);
+    uint64_t reads = store_thread_reads();
+    ck_assert_ok(msg_get_selected(rig->msg, &query, &rig->arena, &(struct msg_selected){0}, why));
+    ck_assert_uint_eq(end_job(1), 1);
+    ck_assert_uint_lt(store_thread_reads() - reads, 20);
+    end();
+}
+END_TEST
+
+START_TEST(a_plan_to_forget_leaves_users_to_the_next_one)
+{
+    static struct message_body messages[900];
+    begin();
+    for (uint32_t i = 0; i < ARRAY_LEN(messages); i++)
+        messages[i].from_uid = name_of(i, 255);
+    for (uint32_t i = 0; i < 30; i++) {
+        struct channel channel = next_channel();
+        (void)append(channel, messages, NULL, ARRAY_LEN(messages));
+        (void)apply((struct command){COMMAND_DELETE, .delete_ = {channel, &(struct range){1, ARRAY_LEN(messages)}, 1}});
+    }
+
+    uint32_t plans = 0;
+    for (struct msg_forgets plan; count_user_rows() > 0; plans++) {
+        const struct msg_forgets_query query = {.slot = slot, .below_index = UINT64_MAX};
+        ck_assert_ok(msg_plan_forgets(rig->msg, &query, &rig->arena, &plan, why));
+        for (uint32_t i = 0; i < plan.count; i++)
+            (void)apply((struct command){COMMAND_FORGET, .forget = plan.commands[i]});
+    }
+    ck_assert_uint_eq(plans, 2);
+    end();
+}
+END_TEST
+
+/* A healthy replica stops after 32 ranges. One that went on would differ from it. */
+START_TEST(a_delete_does_not_guess_the_size_of_damaged_messages)
+{
+    struct range ranges[33];
+    begin();
+    for (uint64_t i = 0; i < ARRAY_LEN(ranges); i++) {
+        rig_fill(rig, room, 1);
+        append_large(NULL);
+        ranges[i] = (struct range){2 * i + 2, 2 * i + 2};
+    }
+    rig_flush(rig);
+    ck_assert(memdisk_flip(rig->disk, STORE_MESSAGES, /* seq 2 */ 1, 1000));
+
+    struct blob *all =
+        command_encode(&(struct command){COMMAND_DELETE, .delete_ = {channel_of(room), ranges, ARRAY_LEN(ranges)}});
+    ck_assert_int_eq(msg_check_needed_rows(rig->msg, slot, blob_bytes(all), NULL), ERR_CORRUPT);
+    blob_unref(all);
+    ck_assert_uint_eq(delete_ranges(10, 2), 1);
+    end();
+}
+END_TEST
+
+Suite *suite_work(void)
+{
+    return UNIT_SUITE(
+        "work", 120, wide_deletes_are_written_copied_and_removed_in_parts,
+        a_delete_counts_the_tombstones_of_short_ranges, a_delete_counts_the_large_messages_that_it_reads,
+        many_edited_messages_are_removed_in_parts, an_append_cannot_read_one_large_message_a_thousand_times,
+        the_longest_lists_stay_within_their_bounds, forgetting_counts_the_size_of_records,
+        old_jobs_and_proofs_are_removed_in_parts, a_job_with_many_user_rows_ends_in_parts,
+        no_job_lists_its_channels_after_a_part_of_an_end, users_without_rows_cost_no_reads,
+        a_plan_to_forget_leaves_users_to_the_next_one, a_delete_does_not_guess_the_size_of_damaged_messages);
+}
