@@ -855,7 +855,7 @@ static void run_seed(uint64_t seed)
 
 START_TEST(undos_match_the_requests)
 {
-    enum { SEEDS = 60 };
+    enum { SEEDS = 70 };
     const char *only = getenv("SEED");
     if (only != NULL)
         run_seed(strtoull(only, NULL, 10));
