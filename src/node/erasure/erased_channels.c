@@ -31,7 +31,7 @@
 struct channel_search {
     struct store *store;
     const struct purge_part *part;
-    uint32_t max;
+    uint32_t max, weight; /* weight: the sum of purge_range_weight of the channels found */
     struct erased_channels *found;
     struct map *unresolved_numbers; /* owned; the channels that jobs list by their numbers, and that have no name yet */
     struct store_value value;       /* for the row of a job */
@@ -68,7 +68,8 @@ static void add_channel(struct channel_search *search, struct channel channel)
 
     found->items = alloc_grow(found->items, found->count, &found->capacity, sizeof(*found->items));
     found->items[found->count++] = (struct channel){channel.type, arena_copy(&found->arena, channel.id)};
-    search->is_ok &= found->count <= search->max;
+    search->weight += purge_range_weight(channel);
+    search->is_ok &= search->weight <= search->max;
 }
 
 void erased_channels_done(struct erased_channels *channels)

@@ -58,20 +58,22 @@ static void add_record(slot_id slot, const struct row_delete_record *record, str
 static bool add_deletes(struct store *store, const struct purge_part *part, const struct channel *channel, uint32_t max,
                         struct store_purge *purge)
 {
-    uint32_t limit = purge->ranges_count + max;
+    uint64_t weight = 0;
     struct store_iter *iter = store_iter_delete_log(store, /* snapshot */ NULL, part->slot, channel,
                                                     part->before.deletes_through + 1, part->target);
     bool has_channel_name = true;
-    while (has_channel_name && purge->ranges_count < limit && store_iter_next(iter)) {
+    while (has_channel_name && weight < max && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
 
         /* When a channel is removed together with its name, its records lose the name too. The keys of its messages are
          * then unknown. The ranges of such a record are useless, but harmless. */
         has_channel_name = record->channel.id.len > 0;
+        uint64_t count_before = purge->ranges_count;
         add_record(part->slot, record, purge);
+        weight += (purge->ranges_count - count_before) * purge_range_weight(record->channel);
     }
 
-    return store_iter_done(iter) == OK && has_channel_name && purge->ranges_count < limit;
+    return store_iter_done(iter) == OK && has_channel_name && weight < max;
 }
 
 /* Whether the slot has a purge marker of this kind above the log index `purged`, that is, bytes of that kind to

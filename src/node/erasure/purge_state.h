@@ -150,4 +150,10 @@ MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot
  * counts of unpurged deletes. Call it only if all kinds of deletes were purged (PURGE_ALL), not just erasures. */
 void purge_counts_subtract(struct purge_counts *counts, const struct purge_part *part);
 
+/* Returns what a key range of this channel counts towards NODE_PURGE_RANGES_MAX. A long id takes more memory. */
+static inline uint32_t purge_range_weight(struct channel channel)
+{
+    return 1 + (uint32_t)channel.id.len / 48;
+}
+
 #endif

@@ -12,6 +12,9 @@
  * become leader; the rules have changed; the cluster time has gone back; or a channel that was left out of the
  * schedule, being more than AHEAD_MS ahead, will soon be due. Otherwise only the rows of due channels are read.
  *
+ * The memory of the schedules is limited (has_room). A channel that does not fit is left to a scan, which begins when
+ * the channel is due, but at least OVERFLOW_PAUSE_MS after the previous scan.
+ *
  * Steps go round the slots. A slot gets its next step only when its commands are applied, so the speed of the cluster
  * sets the pace. After PROPOSALS_BEFORE_WAIT proposals, all slots wait for the latest slot's commands, for at most a
  * second.
@@ -53,6 +56,7 @@ enum {
     DAMAGE_RETRY_MS = 10000,                /* delay before damaged rows are read again */
     REFUSAL_PAUSE_MS = NODE_SECOND_MS / 10, /* a slot pauses this long after a refused command */
     BACK_MS = 2000,                         /* if the time goes back by more than this, the schedules are rebuilt */
+    OVERFLOW_PAUSE_MS = 10000,              /* between two scans for channels that did not fit into the schedule */
     STEP_CHANNELS = 256,                    /* the most due channels in one step */
     PROPOSALS_BEFORE_WAIT = 256             /* after this many commands, expiry waits for them to be applied */
 };
@@ -68,9 +72,12 @@ struct scheduled_channel {
 
 /* The expiry schedule of one slot. Times are cluster times, unless they are marked as monotonic. */
 struct schedule {
-    raft_term term;    /* the leader's term in which the schedule was built; 0: the schedule is empty */
-    struct map *items; /* owned: struct scheduled_channel, by key_of */
-    struct heap due;   /* the items by due time */
+    raft_term term;           /* the leader's term in which the schedule was built; 0: the schedule is empty */
+    struct map *items;        /* owned: struct scheduled_channel, by key_of */
+    struct heap due;          /* the items by due time */
+    uint64_t bytes;           /* of the items */
+    uint64_t overflow_due_ms; /* earliest due time of the channels for which there was no room */
+    bool has_due_overflow;    /* one of them was already due then */
 
     /* earliest due time of the channels left out of the schedule; the next scan begins SCAN_EARLY_MS before it */
     uint64_t unscheduled_due_ms;
@@ -89,6 +96,7 @@ struct schedule {
 
 struct expiry {
     struct schedule *slots;        /* owned */
+    uint64_t bytes;                /* of all schedules */
     uint64_t cluster_ms;           /* cluster time of this turn of the loop */
     slot_id current_slot;          /* the slot that was last offered a step */
     bool may_have_work;            /* a slot may have something to do now */
@@ -113,8 +121,9 @@ static struct schedule *schedule_of(const struct group *group)
 }
 
 /* Discards the schedule. Keeps only the note of what blocks expiry, so that overdue work is still reported. */
-static void schedule_discard(struct schedule *schedule)
+static void schedule_discard(struct expiry *expiry, struct schedule *schedule)
 {
+    expiry->bytes -= schedule->bytes;
     heap_done(&schedule->due);
     map_free(schedule->items, free);
     free((void *)schedule->scan_after.id.data);
@@ -137,12 +146,28 @@ static void remove_from_heap(struct schedule *schedule, struct scheduled_channel
     item->is_in_heap = false;
 }
 
+/* Returns about how much memory an item takes, with its places in the map and the heap. */
+static uint64_t item_bytes(struct bytes key)
+{
+    return 128 + 2 * key.len;
+}
+
+/* Whether the slot's schedule may take another channel. The slots share buffer_bytes, and each can get a half of its
+ * equal part whatever the others use. Channels that are due now get twice the room, so that later ones cannot keep them
+ * out. */
+static bool has_room(const struct group *group, bool is_due)
+{
+    const struct node *node = group->node;
+    uint64_t max_bytes = node->options.buffer_bytes * (is_due ? 2 : 1);
+    return node->upkeep->expiry->bytes < max_bytes || schedule_of(group)->bytes < max_bytes / 2 / node->groups_count;
+}
+
 /* Schedules the channel for due->due_ms, but not before earliest_ms. If it is already scheduled earlier, it keeps that
  * time. A time more than AHEAD_MS ahead is not scheduled: it only lowers unscheduled_due_ms, so that a later scan finds
  * the channel. */
-static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t earliest_ms,
-                         uint64_t cluster_ms)
+static void schedule_add(struct group *group, const struct msg_due *due, uint64_t earliest_ms, uint64_t cluster_ms)
 {
+    struct schedule *schedule = schedule_of(group);
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(due->channel, space);
     struct scheduled_channel *item = map_find(schedule->items, key);
@@ -159,7 +184,15 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
         return;
     }
 
+    if (item == NULL && !has_room(group, /* is_due */ due_ms <= cluster_ms + MSG_AGAIN_MS)) {
+        schedule->overflow_due_ms = MIN(schedule->overflow_due_ms, due_ms);
+        schedule->has_due_overflow |= due_ms <= cluster_ms;
+        return;
+    }
+
     if (item == NULL) {
+        schedule->bytes += item_bytes(key);
+        group->node->upkeep->expiry->bytes += item_bytes(key);
         item = alloc_zero(sizeof(*item) + key.len);
         item->key_len = (uint32_t)key.len;
         memcpy(item->key, key.data, key.len);
@@ -175,13 +208,17 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
 
 /* Frees the item of a channel that a step has checked, unless the channel has a new due time, and so is in the heap
  * again. */
-static void free_item_if_unscheduled(struct schedule *schedule, struct channel channel)
+static void free_item_if_unscheduled(struct group *group, struct channel channel)
 {
+    struct schedule *schedule = schedule_of(group);
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(channel, space);
     const struct scheduled_channel *item = map_find(schedule->items, key);
-    if (item != NULL && !item->is_in_heap)
+    if (item != NULL && !item->is_in_heap) {
         free(map_remove(schedule->items, key));
+        schedule->bytes -= item_bytes(key);
+        group->node->upkeep->expiry->bytes -= item_bytes(key);
+    }
 }
 
 /* Returns the earliest due time in the heap, or MSG_NEVER if the heap is empty. */
@@ -194,7 +231,8 @@ static uint64_t heap_first_ms(const struct heap *heap)
  * (unscheduled_due_ms) or the running one (running_scan_due_ms) will find. */
 static uint64_t first_due_ms(const struct schedule *schedule)
 {
-    return MIN(heap_first_ms(&schedule->due), MIN(schedule->unscheduled_due_ms, schedule->running_scan_due_ms));
+    uint64_t left_out_ms = MIN(schedule->unscheduled_due_ms, schedule->overflow_due_ms);
+    return MIN(heap_first_ms(&schedule->due), MIN(left_out_ms, schedule->running_scan_due_ms));
 }
 
 /* Callback for msg_take_due: schedules a channel that an applied command has made due earlier. If the channel id is
@@ -203,7 +241,8 @@ static uint64_t first_due_ms(const struct schedule *schedule)
  * Does nothing if the slot has no schedule (term 0), because a new schedule begins with a scan of all channels. */
 static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
 {
-    struct expiry *expiry = arg;
+    struct node *node = arg;
+    struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = &expiry->slots[slot];
     uint64_t cluster_ms = expiry->cluster_ms;
     if (schedule->term == 0)
@@ -212,7 +251,7 @@ static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
     /* The delay of MSG_AGAIN_MS keeps a busy channel from being checked more than once a second. Under new rules, any
      * channel outside the schedule may be due now. Recording that makes begin_scan_if_due start a scan. */
     if (due->channel.id.len > 0)
-        schedule_add(schedule, due, cluster_ms + MSG_AGAIN_MS, cluster_ms);
+        schedule_add(&node->groups[slot], due, cluster_ms + MSG_AGAIN_MS, cluster_ms);
     else
         schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, cluster_ms);
 }
@@ -295,7 +334,6 @@ static void report_damage(struct group *group)
 static void propose_and_reschedule(struct group *group, const struct msg_expired_channel *checked, uint64_t old_due_ms,
                                    uint64_t cluster_ms)
 {
-    struct schedule *schedule = schedule_of(group);
     struct msg_due due = checked->due;
 
     /* A damaged channel that yields no command is read again only after a pause. */
@@ -313,8 +351,8 @@ static void propose_and_reschedule(struct group *group, const struct msg_expired
     /* Put the channel back into the heap if it is due within AHEAD_MS, and otherwise free its item. If the step has
      * left work undone, due.due_ms can be far in the past. It is raised to old_due_ms, so that the metrics measure the
      * delay from the time for which the channel was scheduled. */
-    schedule_add(schedule, &due, /* earliest_ms */ old_due_ms, cluster_ms);
-    free_item_if_unscheduled(schedule, due.channel);
+    schedule_add(group, &due, /* earliest_ms */ old_due_ms, cluster_ms);
+    free_item_if_unscheduled(group, due.channel);
 }
 
 /* After a step of a scan, records after which channel the scan continues, or that it has ended. */
@@ -348,7 +386,6 @@ static void use_step_result(struct group *group)
 {
     struct node *node = group->node;
     struct expiry *expiry = node->upkeep->expiry;
-    struct schedule *schedule = schedule_of(group);
     const struct msg_expired *found = &expiry->found;
     uint64_t cluster_ms = expiry->cluster_ms;
 
@@ -374,7 +411,7 @@ static void use_step_result(struct group *group)
 
     /* If the removal of the stale rows could not be proposed, make their channels due now, to try again. */
     for (uint32_t i = 0; !are_drops_proposed && i < found->drops.count; i++)
-        schedule_add(schedule, &(struct msg_due){.channel = found->drops.rows[i].channel}, /* earliest_ms */ cluster_ms,
+        schedule_add(group, &(struct msg_due){.channel = found->drops.rows[i].channel}, /* earliest_ms */ cluster_ms,
                      cluster_ms);
 
     if (expiry->query.scans)
@@ -404,14 +441,14 @@ static void step_done(struct node_background_job *job)
         node_fail(node, expiry->err, expiry->why.text);
     } else if (expiry->is_step_obsolete || schedule->term != group->term || !leads_healthy_slot(group)) {
         /* Drop the result: the schedule was discarded during the step, or this node no longer leads a healthy slot. */
-        schedule_discard(schedule);
+        schedule_discard(expiry, schedule);
     } else if (expiry->err == OK) {
         use_step_result(group);
     } else {
         /* ERR_CORRUPT: rows that every step needs, such as the retention rules, are damaged. The step's channels are no
          * longer in the heap, so build a new schedule, after a pause. */
         report_damage(group);
-        schedule_discard(schedule);
+        schedule_discard(expiry, schedule);
         schedule->paused_until_ms = node->now_ms + DAMAGE_RETRY_MS;
     }
 
@@ -457,6 +494,8 @@ static bool is_backlog_deleted(const struct group *group)
 {
     const struct schedule *schedule = schedule_of(group);
     uint64_t scan_end_ms = schedule->scanned_ms;
+    if (schedule->has_due_overflow)
+        return false;
     return heap_first_ms(&schedule->due) > scan_end_ms && group->applied >= group->last_at_start;
 }
 
@@ -486,11 +525,12 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
 
 /* Gives a new leader an empty schedule. It does not know when its channels are due, so it assumes that some are due
  * now, which makes a scan begin. */
-static void schedule_restart(struct schedule *schedule, raft_term term, uint64_t cluster_ms)
+static void schedule_restart(struct expiry *expiry, struct schedule *schedule, raft_term term, uint64_t cluster_ms)
 {
-    schedule_discard(schedule);
+    schedule_discard(expiry, schedule);
     schedule->term = term;
     schedule->items = map_new();
+    schedule->overflow_due_ms = MSG_NEVER;
     schedule->unscheduled_due_ms = cluster_ms;
     schedule->running_scan_due_ms = MSG_NEVER; /* no scan is running */
 }
@@ -499,6 +539,11 @@ static void schedule_restart(struct schedule *schedule, raft_term term, uint64_t
 static void begin_scan_if_due(struct schedule *schedule, uint64_t cluster_ms)
 {
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
+    if (!is_scanning && MAX(schedule->overflow_due_ms, schedule->scanned_ms + OVERFLOW_PAUSE_MS) <= cluster_ms) {
+        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, schedule->overflow_due_ms);
+        schedule->overflow_due_ms = MSG_NEVER;
+        schedule->has_due_overflow = false;
+    }
     if (is_scanning || schedule->unscheduled_due_ms > cluster_ms + SCAN_EARLY_MS)
         return;
 
@@ -520,7 +565,7 @@ static bool begin_step(struct group *group)
 
     /* Build a new schedule if there is none, or if it dates from an earlier Raft term. */
     if (schedule->term != group->term)
-        schedule_restart(schedule, group->term, cluster_ms);
+        schedule_restart(expiry, schedule, group->term, cluster_ms);
     begin_scan_if_due(schedule, cluster_ms);
 
     /* A restored backup can contain messages that have since expired, so reads wait after a restore. Once those
@@ -548,7 +593,7 @@ static bool begin_step(struct group *group)
 /* Discards the slot's schedule, and the result of its step if one is running. */
 static void discard_slot(struct expiry *expiry, slot_id slot)
 {
-    schedule_discard(&expiry->slots[slot]);
+    schedule_discard(expiry, &expiry->slots[slot]);
     if (expiry->is_step_running && expiry->query.slot == slot)
         expiry->is_step_obsolete = true;
 }
@@ -577,7 +622,7 @@ void expiry_turn(struct node *node)
 
     /* Read the cluster time. Then reschedule the channels that newly applied commands have made due earlier. */
     update_time(node);
-    msg_take_due(node->msg, on_due_earlier, expiry);
+    msg_take_due(node->msg, on_due_earlier, node);
 
     if (!expiry->may_have_work || expiry->is_step_running)
         return;
@@ -688,7 +733,7 @@ struct expiry *expiry_new(uint32_t slots)
 void expiry_free(struct expiry *expiry, uint32_t slots)
 {
     for (uint32_t i = 0; i < slots; i++)
-        schedule_discard(&expiry->slots[i]);
+        schedule_discard(expiry, &expiry->slots[i]);
     arena_done(&expiry->arena);
     free(expiry->slots);
     free(expiry);

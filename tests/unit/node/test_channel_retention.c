@@ -316,6 +316,24 @@ START_TEST(channels_cost_nothing_until_they_are_due)
 }
 END_TEST
 
+START_TEST(scans_find_the_channels_that_do_not_fit_into_the_schedule)
+{
+    struct world *world = test_world(1, NULL);
+    world_node(world, 1)->options.buffer_bytes = 2000; /* for 16 channels */
+    set_rule(world, 1, (struct retention){.max_age_ms = MINUTE_MS});
+    for (int i = 0; i < 100; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "b%d", i);
+        send_to(world, 1, name, 1);
+        world_run(world, 50);
+    }
+
+    world_run(world, 2 * MINUTE_MS);
+    ck_assert_uint_eq(test_state(world, 1).delete_log_count, 100);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(an_idle_channel_keeps_its_name)
 {
     struct world *world = test_world(1, NULL);
@@ -570,14 +588,14 @@ END_TEST
 
 Suite *suite_retention(void)
 {
-    return UNIT_SUITE("retention", 120, a_channel_keeps_its_newest_messages, a_channel_keeps_messages_up_to_a_size,
-                      a_channel_keeps_messages_up_to_an_age, a_clock_that_jumps_deletes_nothing,
-                      many_channels_expire_within_seconds, damaged_channels_do_not_stop_the_expiry_of_others,
-                      other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
-                      a_damaged_channel_row_does_not_stop_the_expiry_of_others,
-                      channels_cost_nothing_until_they_are_due, an_idle_channel_keeps_its_name,
-                      a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue,
-                      sends_do_not_keep_a_restored_slot_from_being_read, a_busy_channel_has_one_delete_a_second,
-                      a_backlog_in_one_channel_is_overdue, the_loop_does_not_pass_removed_delete_records,
-                      retention_with_a_full_delete_log_is_not_logged);
+    return UNIT_SUITE(
+        "retention", 120, a_channel_keeps_its_newest_messages, a_channel_keeps_messages_up_to_a_size,
+        a_channel_keeps_messages_up_to_an_age, a_clock_that_jumps_deletes_nothing, many_channels_expire_within_seconds,
+        damaged_channels_do_not_stop_the_expiry_of_others,
+        other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
+        a_damaged_channel_row_does_not_stop_the_expiry_of_others, channels_cost_nothing_until_they_are_due,
+        an_idle_channel_keeps_its_name, a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue,
+        sends_do_not_keep_a_restored_slot_from_being_read, a_busy_channel_has_one_delete_a_second,
+        a_backlog_in_one_channel_is_overdue, the_loop_does_not_pass_removed_delete_records,
+        retention_with_a_full_delete_log_is_not_logged, scans_find_the_channels_that_do_not_fit_into_the_schedule);
 }
