@@ -315,10 +315,11 @@ static void set_import_position(const struct import *import, const struct jvalue
 static struct import_item begin_item(struct import *import, const struct jvalue *line, struct import_target *target)
 {
     const struct jvalue *hole = jvalue_find(line, "deleted_range");
-    if (hole == NULL)
+    if (hole == NULL || hole->kind == JVALUE_NULL)
         hole = jvalue_find(line, "skipped_range");
+    bool is_hole = hole != NULL && hole->kind != JVALUE_NULL;
     uint64_t seq = client_json_u64(line, "message_seq", 0);
-    struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
+    struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = is_hole};
 
     /* The line was parsed only one level deep, so the object of the hole must be parsed now. */
     if (item.is_hole && jvalue_parse(hole->raw, /* node_depth */ 1, &import->arena, &hole, NULL) == OK)

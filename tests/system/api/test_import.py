@@ -15,7 +15,7 @@ import zoneinfo
 
 from tests.lib import LETHECTL, PATIENCE, ROOT, Daemon, check, equal, wait_job, wait_until
 
-from .lib import NDJSON, Client, path_of, seqs
+from .lib import NDJSON, Client, lethectl, path_of, seqs
 from .test_access import Guarded, make_token
 
 OLD = 1460000000000
@@ -963,3 +963,10 @@ def test_chatgpt(daemon):
     os.remove(f"{folder}/user.json")
     check("--owner" in convert("chatgpt", folder, expect=1).stderr, "the owner is unknown")
     equal(convert("chatgpt", folder, "--owner", "user-A").stdout, lines)
+
+
+def test_a_range_that_is_null_is_no_hole(daemon):
+    line = json.dumps({"payload": "a", "message_seq": 1, "deleted_range": None, "skipped_range": None})
+    for stored in (1, 0):
+        code, out, err = lethectl(daemon, f"echo '{line}' | lethectl import --channel 2/null-range -o json")
+        equal((code, json.loads(out)["stored"]), (0, stored), err)
