@@ -25,6 +25,19 @@ struct blob *blob_copy(struct bytes bytes)
     return ret;
 }
 
+struct blob *blob_take(struct buf *buf)
+{
+    size_t len;
+    uint8_t *data = buf_take(buf, &len);
+    assert(len < (size_t)1 << 31);
+
+    struct blob *ret = alloc_resize(data, sizeof(*ret) + len, 1);
+    memmove(ret->data, ret, len);
+    atomic_init(&ret->refs, 1);
+    ret->len = (uint32_t)len;
+    return ret;
+}
+
 struct blob *blob_ref(struct blob *blob)
 {
     unsigned refs_before = atomic_fetch_add_explicit(&blob->refs, 1, memory_order_relaxed);

@@ -6,7 +6,7 @@
 
 #include <stdatomic.h>
 
-#include "base/bytes.h"
+#include "base/buf.h"
 
 struct blob {
     atomic_uint refs;
@@ -18,6 +18,8 @@ struct blob *blob_new(size_t len);          /* one reference, bytes uninitialize
 struct blob *blob_copy(struct bytes bytes); /* one reference */
 struct blob *blob_ref(struct blob *blob);   /* returns blob */
 void blob_unref(struct blob *blob);         /* frees the blob with the last reference; NULL is allowed */
+/* Turns the memory of buf into a blob with one reference, without a second copy. buf is then empty. */
+struct blob *blob_take(struct buf *buf);
 static inline struct bytes blob_bytes(const struct blob *blob)
 {
     return bytes_of(blob->data, blob->len);

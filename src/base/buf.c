@@ -14,7 +14,7 @@
 
 #include "base/alloc.h"
 
-enum { BUF_CAPACITY_MIN = 64 };
+enum { BUF_CAPACITY_MIN = 64, BUF_DOUBLED_MAX = 1024 * 1024 };
 
 void buf_init(struct buf *buf)
 {
@@ -23,8 +23,7 @@ void buf_init(struct buf *buf)
 
 void buf_done(struct buf *buf)
 {
-    free(buf->data);
-    *buf = BUF_INIT;
+    free(buf_take(buf, &(size_t){0}));
 }
 
 void buf_clear(struct buf *buf)
@@ -32,20 +31,47 @@ void buf_clear(struct buf *buf)
     buf->len = 0;
 }
 
-void buf_reserve(struct buf *buf, size_t extra_bytes)
+/* Returns by how much the capacity grows if extra_bytes do not fit. */
+static size_t growth_for(const struct buf *buf, size_t extra_bytes)
 {
     size_t needed_bytes;
     bool is_impossible = __builtin_add_overflow(buf->len, extra_bytes, &needed_bytes) || needed_bytes > PTRDIFF_MAX;
     assert(!is_impossible);
-    if (needed_bytes <= buf->capacity)
-        return;
 
-    /* Doubling the capacity keeps the average cost of an append constant. */
-    size_t capacity = MAX(buf->capacity * 2, (size_t)BUF_CAPACITY_MIN);
-    if (capacity < needed_bytes)
-        capacity = needed_bytes;
-    buf->data = alloc_resize(buf->data, capacity, 1);
-    buf->capacity = capacity;
+    /* Doubling the capacity keeps the average cost of an append constant, but could waste half of a budget. So a large
+     * buffer that has one grows by less. */
+    size_t step = MAX(buf->capacity, (size_t)BUF_CAPACITY_MIN);
+    if (buf->budget != NULL)
+        step = MAX(MIN(step, (size_t)BUF_DOUBLED_MAX), step / 8);
+    return MAX(step, needed_bytes - buf->capacity);
+}
+
+static void grow(struct buf *buf, size_t extra_bytes)
+{
+    size_t growth = growth_for(buf, extra_bytes);
+    budget_charge(buf->budget, growth);
+    buf->capacity += growth;
+    buf->data = alloc_resize(buf->data, buf->capacity, 1);
+}
+
+void buf_reserve(struct buf *buf, size_t extra_bytes)
+{
+    if (extra_bytes > buf->capacity - buf->len)
+        grow(buf, extra_bytes);
+}
+
+bool buf_try_reserve(struct buf *buf, size_t extra_bytes)
+{
+    if (extra_bytes > buf->capacity - buf->len && budget_reserve(buf->budget, growth_for(buf, extra_bytes)))
+        grow(buf, extra_bytes);
+    return !budget_has_refused(buf->budget);
+}
+
+void buf_shrink(struct buf *buf)
+{
+    budget_refund(buf->budget, buf->capacity - buf->len);
+    buf->capacity = buf->len;
+    buf->data = alloc_resize(buf->data, buf->capacity, 1);
 }
 
 uint8_t *buf_extend(struct buf *buf, size_t len)
@@ -112,7 +138,8 @@ uint8_t *buf_take(struct buf *buf, size_t *ret_len)
 {
     uint8_t *ret = buf->data;
     *ret_len = buf->len;
-    *buf = BUF_INIT;
+    budget_refund(buf->budget, buf->capacity);
+    *buf = (struct buf){.budget = buf->budget};
     return ret;
 }
 

@@ -5,21 +5,27 @@
 #ifndef BASE_BUF_H
 #define BASE_BUF_H
 
+#include "base/budget.h"
 #include "base/bytes.h"
 #include "base/check.h"
 
 struct buf {
     uint8_t *data; /* owned */
     size_t len, capacity;
+    struct budget *budget; /* borrowed; is charged for the capacity; NULL: none */
 };
 
-#define BUF_INIT ((struct buf){NULL, 0, 0})
+#define BUF_INIT ((struct buf){0})
 
 void buf_init(struct buf *buf);
-void buf_done(struct buf *buf);  /* frees the memory; buf is empty and usable again */
+void buf_done(struct buf *buf);  /* frees the memory; buf is empty and usable again, with the same budget */
 void buf_clear(struct buf *buf); /* keeps the memory */
 /* Ensures that extra_bytes can be appended without an allocation. */
 void buf_reserve(struct buf *buf, size_t extra_bytes);
+/* Like buf_reserve, but returns false, and allocates nothing, if the budget refuses. */
+MUST_USE bool buf_try_reserve(struct buf *buf, size_t extra_bytes);
+/* Frees the capacity that is not in use. */
+void buf_shrink(struct buf *buf);
 /* Appends len uninitialized bytes and returns a pointer to them. */
 uint8_t *buf_extend(struct buf *buf, size_t len);
 void buf_append(struct buf *buf, const void *data, size_t len);

@@ -204,7 +204,10 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
             bool is_escape = *closing_quote == '\\' && p->end - closing_quote > 1;
             closing_quote += is_escape ? 2 : 1;
         }
-        decoded = arena_alloc(p->arena, (size_t)(closing_quote - content) + 1);
+        size_t size = (size_t)(closing_quote - content) + 1;
+        if (!arena_reserve(p->arena, size))
+            return budget_check(p->arena->budget, p->why);
+        decoded = arena_alloc(p->arena, size);
         memcpy(decoded, content, (size_t)(p->at - content));
         to = decoded + (p->at - content);
     }
@@ -344,6 +347,8 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
     p->nodes_count++;
     if (p->nodes_count > JVALUE_MAX_VALUES && !is_trusted)
         return why_set(p->why, ERR_TOO_LARGE, "the body has more than %d JSON values", JVALUE_MAX_VALUES);
+    if (!arena_reserve(p->arena, sizeof(struct jvalue)))
+        return budget_check(p->arena->budget, p->why);
 
     struct jvalue *child = arena_zero(p->arena, sizeof(*child));
     child->key = key;

@@ -45,7 +45,8 @@ struct jvalue {
  *   higher, because a reply wraps the JSON of earlier requests in objects of its own.
  *
  * Errors: ERR_BAD_JSON   invalid JSON; `why` has the line and column
- *         ERR_TOO_LARGE  nested too deeply, or too many values */
+ *         ERR_TOO_LARGE  nested too deeply, or too many values
+ *         the refusal of the arena's budget */
 MUST_USE enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *arena, const struct jvalue **ret,
                                struct why *why);
 /* Returns a member of an object, or NULL. */

@@ -14,20 +14,23 @@ static bool is_plain(uint8_t c)
     return c >= 0x20 && c != '"' && c != '\\' && c != 0x7f;
 }
 
+enum { ESCAPE_BYTES = 6 }; /* of \uXXXX */
+
+/* The letters of the short escapes; 0: the byte has none. */
+static const uint8_t escape_letters[256] = {
+    ['"'] = '"', ['\\'] = '\\', ['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't'};
+
 /* Appends the escape for a byte: a backslash and a letter if JSON has one for it, and otherwise \u00XX. */
 static void put_escape(struct buf *buf, uint8_t c)
 {
-    /* The characters that have a short escape, and at the same positions the letters of those escapes. */
-    static const char characters[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt";
-    const char *found = c == 0 ? NULL : strchr(characters, c); /* strchr would match the terminating NUL */
-    if (found != NULL) {
+    if (escape_letters[c] != 0) {
         uint8_t *to = buf_extend(buf, 2);
         to[0] = '\\';
-        to[1] = (uint8_t)letters[found - characters];
+        to[1] = escape_letters[c];
         return;
     }
 
-    uint8_t *to = buf_extend(buf, 6);
+    uint8_t *to = buf_extend(buf, ESCAPE_BYTES);
     memcpy(to, "\\u00", 4);
     to[4] = (uint8_t)hex_digits[c >> 4];
     to[5] = (uint8_t)hex_digits[c & 15];
@@ -73,6 +76,21 @@ static size_t plain_len(struct bytes text)
     return i;
 }
 
+/* Makes room for the first escape of text, and for its other bytes. If the buffer must grow, it grows for all escapes at
+ * once. Returns false if its budget refuses that. */
+static bool reserve_for_escapes(struct buf *buf, struct bytes text)
+{
+    enum { FOLLOWING_BYTES = 1024 }; /* so that the rest of a reply does not move a large buffer again */
+    if (buf->capacity - buf->len >= text.len + ESCAPE_BYTES)
+        return true;
+
+    size_t len = text.len;
+    for (size_t i = 0; i < text.len; i++)
+        if (!is_plain(text.data[i]))
+            len += escape_letters[text.data[i]] != 0 ? 1 : ESCAPE_BYTES - 1;
+    return buf_try_reserve(buf, len + FOLLOWING_BYTES);
+}
+
 void jwrite_string(struct buf *buf, struct bytes text)
 {
     buf_reserve(buf, text.len + 2); /* with both quotes; escapes grow the buffer as needed */
@@ -82,7 +100,7 @@ void jwrite_string(struct buf *buf, struct bytes text)
     for (;;) {
         size_t plain = plain_len(text);
         buf_append(buf, text.data, plain);
-        if (plain == text.len)
+        if (plain == text.len || !reserve_for_escapes(buf, bytes_of(text.data + plain, text.len - plain)))
             break;
         put_escape(buf, text.data[plain]);
         text = bytes_of(text.data + plain + 1, text.len - plain - 1);
@@ -227,8 +245,6 @@ static const struct {
     const char *raw, *escape;
 } line_ends[] = {{"\xc2\x85", "\\u0085"}, {"\xe2\x80\xa8", "\\u2028"}, {"\xe2\x80\xa9", "\\u2029"}};
 
-enum { ESCAPE_BYTES = 6 };
-
 /* Returns the offset of the first `wanted` in text from the offset `at` on, or text.len. */
 static size_t find_from(struct bytes text, size_t at, struct bytes wanted)
 {
@@ -247,7 +263,7 @@ void jwrite_escape_line_ends(struct buf *buf, size_t start)
         size_t growth = 0;
         for (size_t at = start; (at = find_from(buf_bytes(buf), at, raw)) < buf->len; at += raw.len)
             growth += ESCAPE_BYTES - raw.len;
-        if (growth == 0)
+        if (growth == 0 || !buf_try_reserve(buf, growth))
             continue;
 
         /* Move the text to the end of its new space, and copy it back with escapes until the gap is closed. */
@@ -283,6 +299,8 @@ struct bytes jwrite_unescape_line_ends(struct bytes json, struct arena *arena)
         struct bytes raw = escaped_line_end(bytes_of(json.data + at, json.len - at));
         if (raw.len == 0)
             continue;
+        if (copy == NULL && !arena_reserve(arena, json.len))
+            break;
         if (copy == NULL)
             copy = arena_alloc(arena, json.len);
         memcpy(copy + to, json.data + from, at - from);

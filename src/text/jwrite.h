@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes JSON into a buffer. Commas are added where needed. Each jwrite_member function appends `"name":value` to an
- * object. Strings must be UTF-8, except those passed to jwrite_member_text and jwrite_member_bytes. Thread: any. */
+ * object. Strings must be UTF-8, except those passed to jwrite_member_text and jwrite_member_bytes. If the
+ * buffer's budget refuses the memory for escapes, the text is incomplete. Thread: any. */
 #ifndef TEXT_JWRITE_H
 #define TEXT_JWRITE_H
 
@@ -45,7 +46,8 @@ void jwrite_comma(struct buf *buf);
 /* JSON allows U+0085, U+2028 and U+2029 in a string, but some readers end a line at them. Replaces them by their
  * escapes in the JSON texts that buf has from the offset `start` on. */
 void jwrite_escape_line_ends(struct buf *buf, size_t start);
-/* The reverse, for a valid JSON text. Returns json if it has no such escape, and otherwise a shorter copy in arena. */
+/* The reverse, for a valid JSON text. Returns a shorter copy in arena, or json if it has no such escape or the budget
+ * refuses. */
 struct bytes jwrite_unescape_line_ends(struct bytes json, struct arena *arena);
 
 #endif

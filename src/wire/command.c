@@ -633,9 +633,7 @@ struct blob *command_encode(const struct command *command)
     store_le(buf.data + OFFSET_TIME, command->time_ms, 8);
     store_le(buf.data + OFFSET_CRC, checksum_of(buf_bytes(&buf)), 4);
 
-    struct blob *ret = blob_copy(buf_bytes(&buf));
-    buf_done(&buf);
-    return ret;
+    return blob_take(&buf);
 }
 
 void command_set_time(struct blob *encoded, uint64_t time_ms)

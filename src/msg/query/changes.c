@@ -744,8 +744,11 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
      * sees from ret->count. */
     struct msg_change *items = arena_alloc(arena, query->readers_count * sizeof(*items));
     uint32_t count = 0;
-    for (; err == OK && count < query->readers_count && lookup.bytes < lookup.max_bytes; count++)
+    for (; err == OK && count < query->readers_count && lookup.bytes < lookup.max_bytes; count++) {
         err = answer_reader(&lookup, &query->readers[count], &items[count], why);
+        if (err == OK)
+            err = budget_check(arena->budget, why);
+    }
     view_close(&lookup.view);
 
     if (err == OK)

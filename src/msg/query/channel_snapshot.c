@@ -392,6 +392,8 @@ void view_describe_channel(const struct view *view, const struct holds *holds, s
 void message_copy(struct arena *arena, uint64_t seq, const struct row_message *row, struct msg_message *ret)
 {
     *ret = (struct msg_message){seq, row->message_id, row->timestamp_ms, row->body};
+    if (!arena_reserve(arena, ret->body.payload.len))
+        ret->body.payload = BYTES_NONE;
     fields_keep(arena, message_fields(&ret->body));
 }
 

@@ -57,7 +57,8 @@ struct feed_walk {
 
 static bool is_full(const struct feed_walk *walk)
 {
-    return walk->bytes >= walk->query->max_bytes || walk->events_count >= FEED_ITEMS_MAX;
+    return walk->bytes >= walk->query->max_bytes || walk->events_count >= FEED_ITEMS_MAX ||
+           budget_has_refused(walk->arena->budget);
 }
 
 static void add_event(struct feed_walk *walk, struct feed_event event)

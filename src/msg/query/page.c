@@ -30,7 +30,8 @@
 #include "msg/query/view.h"
 
 enum {
-    SEEK_MIN_SEQS = 16 /* seek to skip a deleted range of this length or more */
+    SEEK_MIN_SEQS = 16,     /* seek to skip a deleted range of this length or more */
+    FIRST_CAPACITY_MAX = 50 /* so that the array for the messages of a usual page need not grow */
 };
 
 /* The state of the walk over the seqs of one page. */
@@ -219,7 +220,11 @@ static enum err add_message_if_it_fits(struct pager *pager, bool *ret_is_full, s
     }
 
     pager->bytes += bytes;
-    if (pager->messages_count == pager->messages_capacity) {
+    if (pager->messages_capacity == 0) {
+        uint64_t seqs_left = pager->descending ? pager->at - pager->from + 1 : pager->to - pager->at + 1;
+        pager->messages_capacity = (uint32_t)MIN(MIN(seqs_left, pager->limit), FIRST_CAPACITY_MAX);
+        pager->messages = arena_alloc(pager->arena, pager->messages_capacity * sizeof(*pager->messages));
+    } else if (pager->messages_count == pager->messages_capacity) {
         pager->messages = arena_grow(pager->arena, pager->messages, pager->messages_count, &pager->messages_capacity,
                                      sizeof(*pager->messages));
     }

@@ -123,7 +123,10 @@ enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *a
     /* The text of an error goes into the answer too, and the caller's `why` may be NULL. */
     struct why local_why = {.err = OK};
     *ret = (struct msg_answer){.err = OK};
-    ret->err = dispatch_query(msg, query, arena, ret, &local_why);
+    if (!budget_has_refused(arena->budget))
+        ret->err = dispatch_query(msg, query, arena, ret, &local_why);
+    if (ret->err == OK && budget_has_refused(arena->budget))
+        *ret = (struct msg_answer){.err = budget_check(arena->budget, &local_why)}; /* the answer may be incomplete */
     if (ret->err == OK)
         return OK;
 

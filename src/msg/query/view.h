@@ -88,7 +88,8 @@ MUST_USE enum err view_read_holds(const struct view *view, struct arena *arena, 
 void view_describe_channel(const struct view *view, const struct holds *holds, struct arena *arena,
                            struct msg_channel *ret);
 
-/* Copies a message, with its strings, into arena. */
+/* Copies a message, with its strings, into arena. Leaves out the payload if the arena's budget refuses it; msg_ask
+ * then fails. */
 void message_copy(struct arena *arena, uint64_t seq, const struct row_message *row, struct msg_message *ret);
 uint64_t message_bytes(const struct row_message *row); /* the size that counts towards the byte limit of an answer */
 void reverse_messages(struct msg_message *items, uint32_t count);
