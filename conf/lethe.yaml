@@ -47,7 +47,7 @@ http:
   # Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. 0 means three quarters of http.max_connections, which is also the most that an address can get.
   # Must be a whole number, from 0 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections_per_address: 0
-  # Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. On a small machine or container, the default is lowered to an eighth of the memory.
+  # Maximum memory for all requests, until clients have read their replies. Further requests get 503 busy. It should be at least 32 times http.max_message_bytes. On a small machine or container, the default is lowered to an eighth of the memory.
   # Must be a size like 8MiB or a number of bytes, from 8MiB to 1TiB. Applied by a reload (SIGHUP).
   #max_inflight_bytes: 512MiB
   # Maximum size of a request body. Larger requests get 413.

@@ -10,7 +10,7 @@ TSAN_OPTIONS_OURS := halt_on_error=1 suppressions=$(CURDIR)/tests/lib/c/tsan.sup
 THREADED_MODULES := sys net
 # Suites with several threads in other modules. `make soak` runs all of http, which repeats `server` over TLS.
 THREADED_SUITES := store/threads msg/threads node/real \
-                   $(addprefix http/,mailbox worker server access tls acceptor forwarded consumers users)
+                   $(addprefix http/,mailbox worker server access tls acceptor forwarded consumers users budget)
 
 # Servers that scripts/install-deps has unpacked for the tests. An ordinary user's PATH lacks the sbin folders.
 export SERVERS ?= $(CURDIR)/build/servers

@@ -69,7 +69,7 @@ struct config_list {
     HTTP(max_connections_per_address, "http.max_connections_per_address", NUMBER, 0, 0, 64000, "connections", RELOAD, \
       "Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. 0 means three quarters of http.max_connections, which is also the most that an address can get.") \
     HTTP(max_inflight_bytes, "http.max_inflight_bytes", SIZE, 512 * CONFIG_MIB, 8 * CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
-      "Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. On a small machine or container, the default is lowered to an eighth of the memory.") \
+      "Maximum memory for all requests, until clients have read their replies. Further requests get 503 busy. It should be at least 32 times http.max_message_bytes. On a small machine or container, the default is lowered to an eighth of the memory.") \
     HTTP(max_body_bytes, "http.max_body_bytes", SIZE, 8 * CONFIG_MIB, CONFIG_KIB, 8 * CONFIG_MIB, "", RELOAD, \
       "Maximum size of a request body. Larger requests get 413.") \
     HTTP(max_message_bytes, "http.max_message_bytes", SIZE, CONFIG_MIB, 1, 4 * CONFIG_MIB, "", RELOAD, \

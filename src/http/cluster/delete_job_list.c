@@ -141,8 +141,7 @@ static enum err add_slot_candidates(struct request *req, struct slot_scan *scan,
 {
     struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with its scan */
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
         add_candidates(req, listing, &answer.delete_jobs);

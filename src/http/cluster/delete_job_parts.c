@@ -131,8 +131,7 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
     struct job_reading *reading = (struct job_reading *)scan; /* the scan is its first member */
     const struct node_call *call = slot_scan_call(scan);
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err != OK && reading->unreadable_slots_count++ == 0) {
         reading->failed_call = *call;

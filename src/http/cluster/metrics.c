@@ -181,8 +181,8 @@ void metrics_run(struct request *req)
     metrics_write(out, prefix, "http_connections", "gauge", "Open client connections.", req->http->connections_count);
     metrics_write(out, prefix, "http_readers", "gauge", "Requests that wait for changes, or stream them.",
                   req->http->readers_count);
-    metrics_write(out, prefix, "http_inflight_bytes", "gauge", "Size of the request bodies and replies in memory.",
-                  req->http->inflight_bytes);
+    metrics_write(out, prefix, "http_inflight_bytes", "gauge",
+                  "Memory of requests that counts towards http.max_inflight_bytes.", request_memory_of_others(req));
     metrics_write(out, prefix, "http_connections_refused_total", "counter",
                   "Connections that got 503 or were closed, because the node or their address had too many.",
                   req->http->refused_connections);

@@ -627,9 +627,39 @@ static bool check_command_sizes_or_reply(struct request *req, const struct batch
     return true;
 }
 
+/* Copies a string to the arena if it is borrowed from the body. */
+static void copy_out_of_body(struct request *req, struct bytes *text)
+{
+    bool is_in_body = (uintptr_t)text->data - (uintptr_t)req->body.data < req->body.len;
+    if (is_in_body && arena_reserve(&req->arena, text->len))
+        *text = arena_copy(&req->arena, *text);
+}
+
+/* Frees a long body to make room for the commands. Otherwise a payload with escapes would be in memory three times: in
+ * the body, decoded, and in its command. */
+static void free_long_body(struct request *req, struct batch_request *batch)
+{
+    if (req->body.len <= HTTP_SMALL_REQUEST_BYTES)
+        return;
+    for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
+        copy_out_of_body(req, &item->channel.id);
+        struct fields fields = message_fields(&item->message);
+        for (uint32_t i = 0; i < fields.count; i++)
+            if (fields.table[i].type == FIELD_BYTES)
+                copy_out_of_body(req, fields_bytes(fields, i));
+    }
+    request_free_body(req);
+}
+
 /* Sends the command of each slot. */
 static void send_commands(struct request *req, struct batch_request *batch)
 {
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < batch->groups_count; i++)
+        bytes += batch->groups[i].bytes;
+    if (request_reserve(req, bytes, /* why */ NULL) != OK)
+        return; /* the server replies */
+
     struct node_call *calls = arena_alloc(&req->arena, batch->groups_count * sizeof(*calls));
     for (uint32_t i = 0; i < batch->groups_count; i++) {
         struct slot_group *group = &batch->groups[i];
@@ -659,6 +689,10 @@ static void start_batch(struct request *req, bool messages_name_channel)
         reply_problem(req, err, &why);
         return;
     }
+
+    free_long_body(req, batch);
+    if (request_lacks_memory(req))
+        return;
 
     req->state = batch;
     batch->is_atomic = is_atomic;

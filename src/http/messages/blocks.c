@@ -65,8 +65,7 @@ static void add_users(struct request *req, struct blocked_users *page, const str
 static enum err merge_slot_blocks(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
         add_users(req, (struct blocked_users *)scan, &answer.blocks); /* scan is the first member */

@@ -244,7 +244,7 @@ static void trim_candidates(struct request *req, struct channels_state *state)
 
     /* The candidates are in the request's scratch arena, which cannot free single items. So start a new arena and an
      * empty list, add the candidates that fit again, and free the old arena. */
-    arena_init(request_scratch(req));
+    *request_scratch(req) = request_new_arena(req);
     state->candidates = NULL;
     state->candidates_bytes = state->candidates_count = state->candidates_capacity = 0;
     while (state->candidates_count < MIN(sorted_count, state->scan.items_left) &&
@@ -356,8 +356,7 @@ static enum err visit_slot_channels(struct request *req, struct slot_scan *scan,
 {
     struct channels_state *state = (struct channels_state *)scan; /* scan is its first member */
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
         add_piece_and_advance(req, state, &answer.channels);
@@ -409,8 +408,7 @@ static enum err write_with_first_message(struct request *req, const struct ranke
                                          const struct node_call *call, struct why *why)
 {
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = node_answer(http_node(req->http), call, /* query */ 0, &arena, &answer, why);
     if (err == OK) {
         jwrite_comma(&req->out);
@@ -434,10 +432,13 @@ static void write_first_messages(struct request *req)
 {
     struct channels_state *state = req->state;
     struct why why = {.err = OK};
-    if (reply_calls_error(req))
-        return;
 
-    for (uint32_t i = 0; i < req->calls_count; i++) {
+    /* After a postponed answer, the next round begins with its channel. */
+    for (uint32_t i = 0; i < req->calls_count && !request_is_postponed(&state->calls[i]); i++) {
+        if (state->calls[i].err != OK) {
+            reply_call_error(req, &state->calls[i]);
+            return;
+        }
         const struct ranked_channel *item = &state->candidates[state->written_count];
         /* The messages can fill the reply before all channels are written. Then cut the page before this channel, and
          * make it the bound, so that the reply says that another page follows. */
@@ -453,6 +454,8 @@ static void write_first_messages(struct request *req)
         }
         state->written_count++;
     }
+
+    request_free_answers(req);
 
     /* Each round of reads gets the full request timeout. */
     req->timeout_start_ms = clock_mono_ms();

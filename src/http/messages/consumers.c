@@ -123,8 +123,7 @@ static enum err merge_lags_and_check_cursor(struct request *req, struct slot_sca
 {
     struct consumers_request *state = req->state;
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
 
     /* A cursor that is ahead of the log would confirm deletes that have not happened yet. For a request without a

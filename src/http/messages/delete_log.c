@@ -305,8 +305,9 @@ static void read_record(struct request *req)
 {
     const struct status_state *state = req->state;
     req->timeout_start_ms = clock_mono_ms(); /* the wait may be longer than a request's timeout */
-    req->queries_count = 0;                  /* drops the query of the last round */
-    request_ask(req, MSG_QUERY_DELETE)->number = state->log_index;
+    request_free_answers(req);               /* of the last round */
+    if (req->queries_count == 0)
+        request_ask(req, MSG_QUERY_DELETE)->number = state->log_index;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, on_record_read);
 }
@@ -502,8 +503,7 @@ static enum err write_slot_records(struct request *req, struct slot_scan *scan, 
 {
     struct list_state *state = (struct list_state *)scan; /* scan is its first member */
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err != OK) {
         arena_done(&arena);

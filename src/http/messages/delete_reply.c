@@ -21,7 +21,7 @@ void delete_reply_write_ranges(struct buf *buf, const char *name, const struct r
 {
     jwrite_key(buf, name);
     buf_put_u8(buf, '[');
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count && !budget_has_refused(buf->budget); i++) {
         jwrite_comma(buf);
         delete_reply_write_range(buf, ranges[i]);
     }

@@ -106,6 +106,8 @@ static enum stream_next write_next_part(struct request *req)
     enum err err = stream_query_read(req, &export->reader, &waits, &why);
     if (waits) /* the server calls this function again when the page has been read */
         return STREAM_WAITS;
+    if (request_lacks_memory(req))
+        return STREAM_AGAIN;
     if (err != OK) {
         log_every(/* ms */ 100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS,
                   err_slug(err), LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
@@ -113,7 +115,13 @@ static enum stream_next write_next_part(struct request *req)
     }
 
     const struct msg_page *page = &export->reader.answers[0].page;
+    struct export before = *export;
     write_page(export, page, &req->out);
+    if (!request_finish_lines(req, /* start */ 0)) {
+        *export = before;
+        return STREAM_AGAIN;
+    }
+
     export->next_seq_to_send = page->more ? page->next_seq : NO_SEQ_LEFT;
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }

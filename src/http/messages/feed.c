@@ -305,14 +305,16 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
  * slot. Returns the error only if the client's cursor is wrong; otherwise the stream goes on with the other slots. */
 static enum err write_batch(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
-    struct arena arena;
+    struct arena arena = request_new_arena(req);
     struct feed_batch batch = {0};
-    arena_init(&arena);
+    size_t len_before = req->out.len;
     enum err err = read_batch(req, call, &arena, &batch, why);
     for (uint32_t i = 0; i < batch.count; i++)
         write_event(req, call->slot, &batch.events[i]);
 
-    if (err == OK)
+    if (!request_finish_lines(req, len_before))
+        err = OK; /* the slot is read again when there is memory */
+    else if (err == OK)
         advance_past_batch(feed, call, &batch);
     else if (call->err != OK) /* the READ has failed: pause for its timeout, which grows with each failure */
         mark_unavailable(feed, call->slot, /* pause_ms */ read_timeout_ms(req, &feed->lanes[call->slot]));
@@ -336,7 +338,7 @@ static bool can_read_again(const struct feed *feed, const struct node_call *call
 static bool has_unsent_remote_answer(const struct feed *feed)
 {
     for (uint32_t i = feed->turns_taken; i < feed->calls_count; i++)
-        if (feed->calls[i].answer != NULL)
+        if (feed->calls[i].answer != NULL || request_is_postponed(&feed->calls[i]))
             return true;
     return false;
 }
@@ -379,12 +381,16 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         bool is_first_turn = feed->turns_taken < feed->calls_count;
         if (!is_first_turn && !can_read_again(feed, &feed->calls[at]))
             continue;
+        if (request_is_postponed(&feed->calls[at]))
+            break;
 
         /* calls[at] points to queries[at], and write_batch runs that query anew for each local batch. So first move the
          * query past the events that were already sent. */
         continue_query_at_cursor(feed, &feed->queries[at].feed);
         err = write_batch(req, feed, &feed->calls[at], why);
         node_call_free_result(&feed->calls[at]); /* frees the batch that another node has sent, if any */
+        if (request_lacks_memory(req))
+            break;
     }
 
     /* The round continues in the next part if a slot still waits for its first turn, or can be read again. */
@@ -396,7 +402,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
      * If it were kept for the next part, it could send messages that were deleted meanwhile. So end the round, which
      * drops the batch. The next round reads its slot again. */
     bool must_drop_batch = has_unsent_remote_answer(feed);
-    if (err != OK || !has_time || !has_more || must_drop_batch)
+    if (err != OK || !has_time || !has_more || must_drop_batch || request_lacks_memory(req))
         end_round(feed);
     return err;
 }
@@ -546,7 +552,7 @@ static enum stream_next write_next_part(struct request *req)
 
     if (req->out.len > 0)
         return STREAM_WROTE;
-    if (is_in_round(feed))
+    if (is_in_round(feed) || request_lacks_memory(req))
         return STREAM_AGAIN; /* these batches had no events, but the round has more to read */
 
     /* A round begins only if some slot needs a read. */
@@ -566,7 +572,7 @@ static enum err init_lane_from_check(struct request *req, struct feed *feed, con
                                      struct why *why)
 {
     struct feed_batch batch = {0};
-    enum err err = read_batch(req, call, &req->arena, &batch, why);
+    enum err err = read_batch(req, call, request_scratch(req), &batch, why);
     if (is_cursor_wrong(err))
         return err;
 

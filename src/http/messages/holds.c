@@ -98,8 +98,7 @@ static enum err track_oldest_revision(struct request *req, struct slot_scan *sca
 {
     struct holds_state *state = (struct holds_state *)scan; /* the state begins with the scan */
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     if (slot_scan_call(scan)->err == OK && slot_scan_answer(req, scan, &arena, &answer, why) == OK)
         state->oldest_revision = MIN(state->oldest_revision, answer.rules.rules.revision);
     else
@@ -205,8 +204,7 @@ static void add_covered_channels(struct holds_state *state, const struct msg_cha
 static enum err count_slot_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
         add_covered_channels((struct holds_state *)scan, &answer.channels); /* the state begins with the scan */

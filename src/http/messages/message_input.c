@@ -140,6 +140,10 @@ static enum err read_payload(struct request *req, struct message_input *item, co
     if (err != OK)
         return err;
 
+    /* The other encodings need a copy, which is no longer than its text. */
+    if (*encoding != PAYLOAD_UTF8 && !arena_reserve(&req->arena, payload->raw.len))
+        return fail_with_why(req, item, &req->arena.budget->refusal);
+
     if (*encoding == PAYLOAD_UTF8)
         item->message.payload = payload->string;
     else if (*encoding == PAYLOAD_JSON)

@@ -32,8 +32,13 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
 {
     /* LITERAL_PUT and digits_put do not grow the buffer, so each group of them needs FIXED_MAX_BYTES reserved. This
      * first reservation is larger: it estimates the whole message, so that the buffer usually grows only once. */
-    buf_reserve(buf, 3 * FIXED_MAX_BYTES + message->body.from_uid.len + message->body.client_msg_no.len +
-                         base64_encoded_len(message->body.payload.len));
+    size_t estimate = 3 * FIXED_MAX_BYTES + message->body.from_uid.len + message->body.client_msg_no.len +
+                      base64_encoded_len(message->body.payload.len);
+    if (!buf_try_reserve(buf, estimate)) {
+        APPEND_LITERAL(buf, "{}"); /* it is never sent (request_lacks_memory), but callers may add members */
+        return;
+    }
+
     uint8_t *at = buf->data + buf->len;
     at = LITERAL_PUT(at, "{\"message_seq\":");
     at = digits_put(at, message->seq);

@@ -116,8 +116,7 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
 {
     struct rules_update *update = (struct rules_update *)scan; /* scan is its first member */
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK) {
         update->counted.messages += answer.rules.messages;

@@ -82,8 +82,7 @@ static enum err add_counts(struct request *req, struct slot_scan *scan, struct w
 {
     struct count_state *state = (struct count_state *)scan; /* scan is its first member */
     struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK) {
         const struct msg_selected *found = &answer.selected;

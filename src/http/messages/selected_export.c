@@ -108,15 +108,22 @@ static enum err export_next_messages(struct request *req, struct selected_export
         (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = export->slot, .selected = export->walk.query};
     slot_reader->queries[0].selected.slot = export->slot;
     enum err err = stream_query_read(req, slot_reader, ret_waits, why);
-    if (err != OK || *ret_waits)
+    if (*ret_waits || request_lacks_memory(req))
+        return OK;
+    if (err != OK)
         return err;
 
+    struct selection_walk before = export->walk;
     const struct msg_selected *found = &slot_reader->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
         selection_walk_count_channel(&export->walk, channel->channel);
         for (uint64_t k = 0; k < channel->count; k++)
             write_message(export, channel->channel, &channel->messages[k], &req->out);
+    }
+    if (!request_finish_lines(req, /* start */ 0)) {
+        export->walk = before;
+        return OK;
     }
 
     /* The next query continues after these messages, or at the start of the next slot. */

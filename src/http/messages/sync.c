@@ -411,6 +411,10 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
     group->call = NULL;
     group->needs_read_call = false;
 
+    if (call != NULL && request_is_postponed(call)) {
+        group->needs_read_call = sync->has_omitted_changes = true;
+        return;
+    }
     if (call != NULL && call->err != OK) {
         fail_group(req, group, call->err, call->why);
         return;
@@ -553,8 +557,7 @@ static bool is_wait_over(struct request *req, const struct sync *sync)
 static void run_pass(struct request *req)
 {
     struct sync *sync = req->state;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
 
@@ -584,8 +587,7 @@ void sync_run(struct request *req)
     struct sync *sync = req->state = arena_zero(&req->arena, sizeof(*sync));
 
     /* The request may wait for a long time. To save memory, free the body and its JSON tree right after parsing. */
-    struct arena parse_arena;
-    arena_init(&parse_arena);
+    struct arena parse_arena = request_new_arena(req);
     enum err err = parse_wait_parameter(req, sync, &why);
     if (err == OK)
         err = read_body(req, sync, &parse_arena, &why);

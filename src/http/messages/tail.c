@@ -77,11 +77,11 @@ static void write_record_event(struct request *req, const struct msg_delete_reco
     event_end(req);
 }
 
-/* Writes the changes that one read has found as events, and moves the stream's position past them.
+/* Writes the changes that one read has found as events.
  *
  * Each event has a position as its id, and a client that reconnects continues from the id of its last event. So an id
  * must cover only what has been sent so far. */
-static void write_change_events(struct request *req, struct tail_stream *tail, const struct msg_change *change)
+static void write_change_events(struct request *req, const struct tail_stream *tail, const struct msg_change *change)
 {
     /* The events come in this order: edits, deleted ranges, delete records, new messages. The three positions below
      * mark points in that order. No position can say that only some of the edits and ranges were received. So until the
@@ -113,8 +113,6 @@ static void write_change_events(struct request *req, struct tail_stream *tail, c
         payload_write_message(begin_event(req, "message", msg_change_after(change, message->seq)), message);
         event_end(req);
     }
-
-    tail->reader.position = change->next;
 }
 
 /* Writes a `head` event, which keeps the stream alive and tells the client the channel's state. */
@@ -166,6 +164,8 @@ static enum stream_next write_next_part(struct request *req)
     enum err err = stream_query_read(req, source, &waits, &why);
     if (waits)
         return STREAM_WAITS;
+    if (request_lacks_memory(req))
+        return STREAM_AGAIN;
     if (err != OK)
         return events_fail(req, err, &why);
 
@@ -180,6 +180,10 @@ static enum stream_next write_next_part(struct request *req)
     if (tail->head_due_ms == 0)
         events_write_retry(req);
     write_change_events(req, tail, &changes->items[0]);
+    if (!request_finish_lines(req, /* start */ 0))
+        return STREAM_AGAIN;
+
+    tail->reader.position = changes->items[0].next;
     if (source->queries_count == QUERIES_WITH_HEAD) {
         tail->head_due_ms = now_ms + EVENTS_ALIVE_MS;
         write_head_event(req, tail, &source->answers[HEAD_QUERY].channel);

@@ -107,8 +107,7 @@ static void reply_or_ask_again(struct request *req)
 {
     const struct issuing *issuing = req->state;
     struct why cause = {.err = OK}, why;
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     enum err err = write_certificate(req, &arena, &cause);
     arena_done(&arena);
 

@@ -99,8 +99,7 @@ enum err confirmations_compute(struct request *req, const struct confirmable *de
                                struct why *why)
 {
     struct consumers consumers = {0};
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
     *ret = (struct confirmations){.count = 0};
 
     enum err err = decode_consumers(req, &arena, &consumers, why);
@@ -113,8 +112,7 @@ enum err confirmations_compute(struct request *req, const struct confirmable *de
 void confirmations_set_foreign(struct request *req, struct selection *selection)
 {
     struct consumers consumers = {0};
-    struct arena arena;
-    arena_init(&arena);
+    struct arena arena = request_new_arena(req);
 
     if (decode_consumers(req, &arena, &consumers, NULL) == OK)
         selection->foreign_consumers = consumers_list_foreign(&consumers, selection, &req->arena);

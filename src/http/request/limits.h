@@ -73,7 +73,15 @@ enum {
 
     HTTP_ACCESS_LINES_MAX = 1000, /* lines of the access log per second */
 
-    HTTP_KEPT_BYTES = 16 * 1024, /* a larger buffer is freed when its request ends; a smaller one is reused */
+    /* Memory that belongs to a connection: its request can always use it, and it is kept for the next one. */
+    HTTP_KEPT_BYTES = 16 * 1024,
+    /* The most memory for one request, for each MiB of `http.max_message_bytes`. It holds the largest body with its
+     * commands, or two pages whose JSON has six bytes for each byte of payload. */
+    HTTP_BUDGET_BYTES = 20 * 1024 * 1024,
+    HTTP_SMALL_REQUEST_BYTES = 512 * 1024, /* requests that need more must leave memory for those that need less */
+    /* When other nodes have sent this much for the calls of one wait, further answers are postponed (request.h). */
+    HTTP_ANSWER_BYTES_AT_ONCE = 2 * 1024 * 1024,
+    HTTP_INTEREST_BYTES = 120, /* what server/watch.c allocates for each channel or slot that a reader waits for */
     /* Connections and memory that only operators (enum caller_kind) can use, in addition to those of clients. */
     HTTP_OPERATOR_CONNECTIONS = 64,
     HTTP_OPERATOR_BYTES = 64 * 1024 * 1024,

@@ -14,10 +14,10 @@
 #include <string.h>
 
 #include "http/request/internal/exchange.h"
-#include "http/request/internal/inflight.h"
 #include "http/request/limits.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
+#include "text/jwrite.h"
 
 void request_prepare_call(struct request *req, struct node_call *call, enum node_call_kind kind, uint32_t slot)
 {
@@ -57,17 +57,28 @@ enum err request_answer(struct request *req, const struct node_call *call, uint3
      * and saved the results in cached_answers. In all other cases, get the answer now. */
     const struct local_answer *cached = exchange_of(req)->cached_answers;
     if (cached == NULL || call != &req->call)
-        return node_answer(http_node(req->http), call, at, &req->arena, ret, why);
+        return node_answer(http_node(req->http), call, at, &exchange_of(req)->answers, ret, why);
 
     assert(at < call->read.queries_count);
     *ret = cached[at].answer;
     return cached[at].err == OK ? OK : why_set(why, cached[at].err, "%s", cached[at].why.text);
 }
 
+void request_free_answers(struct request *req)
+{
+    exchange_free_answers(exchange_of(req));
+}
+
+bool request_is_postponed(const struct node_call *call)
+{
+    return call->err == ERR_WOULD_WAIT;
+}
+
 void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command)
 {
     request_prepare_call(req, call, NODE_CALL_COMMAND, slot);
     call->command = command;
+    exchange_charge_wait(exchange_of(req), command->len);
 }
 
 void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next)
@@ -121,6 +132,7 @@ void request_wait_changes(struct request *req, const struct request_interest *in
     ex->wakes_on_change = true;
     ex->interests = interests;
     ex->interests_count = count;
+    exchange_charge_wait(ex, (uint64_t)count * HTTP_INTEREST_BYTES);
 }
 
 void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms, request_handler *next)
@@ -135,28 +147,28 @@ struct arena *request_scratch(struct request *req)
     return &exchange_of(req)->scratch;
 }
 
+struct arena request_new_arena(struct request *req)
+{
+    return (struct arena){.budget = &exchange_of(req)->budget};
+}
+
 enum err request_reserve(struct request *req, uint64_t bytes, struct why *why)
 {
     struct exchange *ex = exchange_of(req);
-    uint64_t old_reserved_bytes = ex->reserved_bytes;
-    ex->reserved_bytes = MAX(old_reserved_bytes, bytes);
-
-    enum err err = request_check_memory(req, why);
-    if (err != OK)
-        ex->reserved_bytes = old_reserved_bytes;
-    return err;
+    if (budget_reserve(&ex->budget, bytes))
+        ex->reserved_bytes = MAX(ex->reserved_bytes, ex->budget.used_bytes + bytes);
+    return budget_check(&ex->budget, why);
 }
 
-enum err request_check_memory(struct request *req, struct why *why)
+bool request_lacks_memory(const struct request *req)
 {
-    struct exchange *ex = exchange_of(req);
-    uint64_t bytes = exchange_memory(ex);
+    return budget_has_refused(&exchange_of(req)->budget);
+}
 
-    /* A request that may have changed data is never refused: its client must learn the outcome. Nor is one that uses no
-     * more than is already counted for it. */
-    if (ex->has_written || bytes <= ex->counted_bytes)
-        return OK;
-    return inflight_raise_to(ex, bytes, why);
+uint64_t request_memory_of_others(const struct request *req)
+{
+    uint64_t all_bytes = atomic_load(&req->http->inflight_bytes);
+    return all_bytes - MIN(all_bytes, exchange_of(req)->budget.granted_bytes - HTTP_KEPT_BYTES);
 }
 
 void request_free_body(struct request *req)
@@ -187,6 +199,15 @@ void request_stream(struct request *req, enum media media, request_stream_more *
     req->is_long = true;  /* `more` runs on a disk-read thread */
     exchange_of(req)->stream_more = more;
     req->stream_state = state;
+}
+
+bool request_finish_lines(struct request *req, size_t start)
+{
+    jwrite_escape_line_ends(&req->out, start);
+    if (!request_lacks_memory(req))
+        return true;
+    req->out.len = start;
+    return false;
 }
 
 bool request_should_yield(const struct request *req)

@@ -158,12 +158,17 @@ void request_prepare_read(struct request *req, struct node_call *call, uint32_t 
  * channel and slot in the path; the caller fills in its other fields. All queries of a request are sent together. */
 struct msg_query *request_ask(struct request *req, enum msg_query_kind kind);
 /* Gets the answer to query number `at` of a call that ended with OK, from this node's store or from the node that
- * ran the call. The answer is valid as long as the request. Returns ret->err.
+ * ran the call. The answer is valid until request_free_answers, or until the reply begins. Returns ret->err.
  *
  * This may read from the disk, which an event loop must not wait for. The handler that directly follows the call is
  * moved to another thread when necessary. To use this function in a later handler, set is_long first. */
 MUST_USE enum err request_answer(struct request *req, const struct node_call *call, uint32_t at, struct msg_answer *ret,
                                  struct why *why);
+/* Frees all answers so far. A request that reads again and again must call this. */
+void request_free_answers(struct request *req);
+/* Returns whether a READ call has no answer because those of the other calls of its wait were too large together
+ * (HTTP_ANSWER_BYTES_AT_ONCE). Start it again when they are dealt with. The first call of a wait is never postponed. */
+bool request_is_postponed(const struct node_call *call);
 /* Initialises call as a COMMAND. Takes ownership of command. */
 void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command);
 
@@ -196,18 +201,21 @@ void request_wait_changes(struct request *req, const struct request_interest *in
 void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms, request_handler *next);
 
 /* ---- memory, limits and streams -------------------------------------------------------------- */
-/* Returns a second arena that counts towards the memory limit like req->arena, but can be freed early with arena_done.
- * Streams must not use it, because the server frees it after each call of `more`. */
+/* Returns a second arena, which can be freed early with arena_done. Streams must not use it, because the server frees it
+ * after each call of `more`. */
 struct arena *request_scratch(struct request *req);
-/* Counts `bytes` towards the memory limit until the reply, for memory outside the arenas, such as commands. If it is
- * used again, the larger of the two amounts counts, not their sum. Errors: as request_check_memory; nothing has
- * changed then */
+/* Returns an empty arena that charges the request's budget. Free it before the handler returns. */
+struct arena request_new_arena(struct request *req);
+/* Reserves room for `bytes` more in the budget, until the reply. Use it before encoding large commands.
+ * Errors: ERR_TOO_LARGE, ERR_BUSY  as in internal/inflight.h */
 MUST_USE enum err request_reserve(struct request *req, uint64_t bytes, struct why *why);
-/* Checks that the limit on the memory of all requests (internal/inflight.h) allows what this request has allocated.
- * The server has admitted the request by the size of its body, so a handler that grows in many steps must check
- * between them.
- * Errors: ERR_BUSY if other requests leave too little. Never after a write, whose outcome the client must learn */
-MUST_USE enum err request_check_memory(struct request *req, struct why *why);
+/* Returns whether the budget has refused memory, so that what the handler has read or written may be incomplete. The
+ * server then drops whatever the handler has prepared, and replies with the refusal; the handler may simply return.
+ *
+ * A stream must stay at its position. Its function `more` is called again when there is memory. */
+bool request_lacks_memory(const struct request *req);
+/* Returns the bytes of `http.max_inflight_bytes` that other requests have. */
+uint64_t request_memory_of_others(const struct request *req);
 /* Frees the body, so that a request that waits for a long time does not hold its memory. */
 void request_free_body(struct request *req);
 /* Counts the request as a reader (a long poll or a stream) until it ends.
@@ -216,6 +224,9 @@ MUST_USE enum err request_admit_reader(struct request *req, struct why *why);
 /* Finishes a handler with a reply of unknown length. `more` is called whenever the client can take
  * more data; it writes into req->out, which is then empty. state is in the request's arena. */
 void request_stream(struct request *req, enum media media, request_stream_more *more, void *state);
+/* Completes the lines of JSON that a stream has written to req->out from the offset `start` on, by escaping Unicode line
+ * ends. If the request lacks memory, removes these lines instead, and returns false. */
+MUST_USE bool request_finish_lines(struct request *req, size_t start);
 
 /* Returns whether long work should yield now: the event loop has worked for HTTP_TURN_MS in this iteration, or a
  * worker for HTTP_WORKER_YIELD_MS in this handler. */

@@ -38,7 +38,6 @@ struct http_shared {
     atomic_uint readers_count; /* long polls and streams */
     atomic_uint connections_count;
     atomic_uint_fast64_t inflight_bytes, refused_connections;
-    atomic_uint_fast64_t excess_bytes; /* the sum of excess_bytes of all addresses */
     /* The memory of operators' requests, which inflight_bytes includes, and of anonymous ones, which it does not */
     atomic_uint_fast64_t operator_bytes, anonymous_bytes;
 };

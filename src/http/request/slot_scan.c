@@ -36,7 +36,7 @@ static enum err visit_slot(struct request *req, struct slot_scan *scan, struct w
     /* Free another node's answer at once. Otherwise the request would grow with the number of slots, and with each
      * scan that it repeats. */
     exchange_free_answer(exchange_of(req), &scan->calls[scan->slot - scan->group_start]);
-    return err == OK ? request_check_memory(req, why) : err;
+    return err;
 }
 
 static void check_reads_and_visit(struct request *req);
@@ -50,6 +50,13 @@ static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint3
     scan->build_query(scan, slot, next_read_limit(scan), query);
     call->read.queries = query;
     call->read.queries_count = 1;
+}
+
+/* Starts a new call for the current slot alone. */
+static void read_slot_again(struct request *req, struct slot_scan *scan)
+{
+    prepare_slot_read(req, scan, scan->slot);
+    request_wait_calls(req, &scan->calls[scan->slot - scan->group_start], 1, check_reads_and_visit);
 }
 
 static bool is_page_full(const struct request *req, const struct slot_scan *scan)
@@ -75,6 +82,13 @@ static void visit_group(struct request *req)
             return;
         }
 
+        if (request_lacks_memory(req))
+            return;
+        if (request_is_postponed(slot_scan_call(scan))) {
+            read_slot_again(req, scan);
+            return;
+        }
+
         /* A slot is remote if another node has read it for us; only then does the call have an answer. Test this now,
          * because visit_slot frees the answer. */
         bool is_remote = slot_scan_call(scan)->answer != NULL;
@@ -89,8 +103,7 @@ static void visit_group(struct request *req)
         if (!scan->has_more_items) {
             scan->slot++;
         } else if (is_remote && !is_page_full(req, scan)) {
-            prepare_slot_read(req, scan, scan->slot);
-            request_wait_calls(req, &scan->calls[scan->slot - scan->group_start], 1, check_reads_and_visit);
+            read_slot_again(req, scan);
             return;
         }
     }
@@ -108,8 +121,13 @@ static void visit_group(struct request *req)
 static void check_reads_and_visit(struct request *req)
 {
     const struct slot_scan *scan = req->state;
-    if (scan->visits_failed_slots || !reply_calls_error(req))
-        visit_group(req);
+    for (const struct node_call *call = req->calls; call < req->calls + req->calls_count; call++) {
+        if (call->err != OK && !request_is_postponed(call) && !scan->visits_failed_slots) {
+            reply_call_error(req, call);
+            return;
+        }
+    }
+    visit_group(req);
 }
 
 void slot_scan_start(struct request *req)
@@ -127,13 +145,6 @@ void slot_scan_start(struct request *req)
         scan->calls = arena_alloc(&req->arena, count * sizeof(*scan->calls));
         scan->queries = arena_alloc(&req->arena, count * sizeof(*scan->queries));
         scan->capacity = count;
-    }
-
-    struct why why = {.err = OK};
-    /* The page grows with each group, so check that the server still has memory for it. */
-    if (request_check_memory(req, &why) != OK) {
-        reply_problem(req, why.err, &why);
-        return;
     }
 
     memset(scan->queries, 0, count * sizeof(*scan->queries));

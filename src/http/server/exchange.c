@@ -105,7 +105,6 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     access_audit(&ex->req, remote);
     access_log(&ex->req, remote, now_us);
 
-    inflight_set(ex, /* bytes */ 0); /* the request no longer counts against the memory limit */
     count_request(loop, &ex->req, now_us);
     exchange_end(ex);
 
@@ -131,7 +130,6 @@ static void note_leader_for_reply(struct request *req)
 static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler)
 {
     connection_set_deadline(ex, 0); /* the client has no deadline while the server works */
-    ex->wants_to_wait = false;
 
     /* Work that may be long, or may wait for the disk, must not hold up the event loop. */
     if (ex->req.is_long || ex->needs_disk || ex->req.body.len > HTTP_LONG_BODY_BYTES) {
@@ -141,9 +139,7 @@ static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler
         return MHD_YES;
     }
 
-    handler(&ex->req);
-    /* The query results that were taken from the cache for this handler must not reach the next one. */
-    ex->cached_answers = NULL;
+    response_run_handler(ex, handler);
     /* The handler has either written the reply, or asked for a wait, which sets ex->wants_to_wait. */
     if (!ex->wants_to_wait)
         return response_queue(ex);
@@ -194,21 +190,6 @@ static enum caller_kind classify_caller(struct request *req)
     return (roles & operator_roles) != 0 ? CALLER_OPERATOR : CALLER_CLIENT;
 }
 
-/* Returns whether the request must be refused at once if the memory for its kind of caller is used up. */
-static bool needs_free_memory(const struct exchange *ex)
-{
-    if (request_is_health_check(&ex->req))
-        return false;
-    if (ex->caller_kind != CALLER_ANONYMOUS)
-        return true;
-
-    /* A request without a token needs almost no memory: it has no body, and most of its replies are static. The
-     * exception is /readyz?maintenance, which holds memory while it waits. Only the health routes are "always served",
-     * and their other requests have returned above. */
-    bool is_maintenance_check = request_is_always_served(&ex->req);
-    return is_maintenance_check;
-}
-
 /* Reads the head, finds the route, and checks the request against it. Errors are described in req.refusal_why. */
 static enum err check_head(struct exchange *ex, const char *method, const char *version)
 {
@@ -247,10 +228,9 @@ static enum err admit(struct exchange *ex)
     if (req->route != NULL && req->route->needs_queue_space && node_refuses_command(req->http->node))
         return why_set(&req->refusal_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
 
-    /* Most requests are refused if the memory for requests is used up. Asking for 0 bytes checks just that. */
-    if (needs_free_memory(ex))
-        return inflight_raise_to(ex, 0, &req->refusal_why);
-    return OK;
+    /* Now that the caller is known, the budget can be asked for the memory that the head has taken. */
+    budget_reserve(&ex->budget, 0);
+    return budget_check(&ex->budget, &req->refusal_why);
 }
 
 /* Returns whether a refused request gets its reply at once. Otherwise its body is read and discarded first, so that the
@@ -281,6 +261,7 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
      * kind of caller. */
     enum err err = check_head(ex, method, version);
     ex->caller_kind = classify_caller(&ex->req);
+    ex->stage = REQUEST_BODY;
     if (err == OK)
         err = admit(ex);
     /* A connection above the normal limit uses a spare place: in the lobby, or one reserved for operators. Close it
@@ -288,7 +269,8 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     ex->must_close |= connection->place.kind != PLACE_CLIENT;
 
     ex->req.refusal = err;
-    ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
+    if (err != OK)
+        ex->stage = REQUEST_DISCARD;
     connection_set_deadline(ex, ex->req.http->options.body_timeout_ms);
     /* The body of a refused request is read only up to a limit, which is small for a caller without a valid token. */
     ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_ANONYMOUS_BYTES : HTTP_MAX_DISCARDED_BYTES;
@@ -308,23 +290,25 @@ static void refuse_during_body(struct exchange *ex, enum err err)
     ex->req.refusal = err;
     ex->stage = REQUEST_DISCARD;
     buf_done(&ex->body_buf);
-    inflight_set(ex, 0);
+    inflight_settle(ex);
 }
 
-/* Call this before appending len bytes to the body. If the buffer must grow, and BODY_RESERVE_AFTER_BYTES have arrived,
- * grows it to the whole Content-Length. Growing it gradually would copy a large body several times and delay other
- * requests. Reserving at the start would let a client claim memory without sending anything. */
-static void reserve_body(struct exchange *ex, size_t len)
+/* Makes room for len more bytes of the body. Returns false if the budget refuses that.
+ *
+ * A large request asks at once for all that it will need: for its body, its commands, and half as much for what is parsed.
+ * Otherwise many uploads could each get a part of the memory, and none of them enough. It first has to send
+ * BODY_RESERVE_AFTER_BYTES, so that a client cannot claim memory for nothing. */
+static bool reserve_body(struct exchange *ex, size_t len)
 {
     struct buf *body = &ex->body_buf;
-    uint64_t content_length = ex->req.headers.content_length;
-    bool is_growing = body->len + len > body->capacity;
-    if (!is_growing || body->len < BODY_RESERVE_AFTER_BYTES)
-        return;
+    if (ex->received_bytes <= BODY_RESERVE_AFTER_BYTES)
+        return buf_try_reserve(body, len);
 
-    bool has_more_to_come = content_length > body->len + len;
-    if (has_more_to_come && content_length <= HTTP_TUNED(ex->req.http, max_body_bytes))
-        buf_reserve(body, (size_t)content_length - body->len);
+    uint64_t announced_bytes = MIN(ex->req.headers.content_length, HTTP_TUNED(ex->req.http, max_body_bytes));
+    uint64_t body_bytes = MAX(announced_bytes, ex->received_bytes);
+    uint64_t total_bytes = MIN(2 * body_bytes + body_bytes / 2, inflight_request_max(ex));
+    return budget_reserve(&ex->budget, total_bytes - MIN(total_bytes, ex->budget.used_bytes)) &&
+           buf_try_reserve(body, body_bytes - body->len);
 }
 
 /* Call this after len more bytes of a body have arrived. Suspends the connection briefly after each
@@ -352,14 +336,9 @@ static enum err collect_body(struct exchange *ex, const char *data, size_t len)
     if (ex->received_bytes > max)
         return why_set(&ex->req.refusal_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %" PRIu64,
                        max);
-    /* Count the body so far towards the memory limit of all requests, before allocating anything for it. */
-    enum err err = inflight_raise_to(ex, ex->received_bytes, &ex->req.refusal_why);
-    if (err != OK)
-        return err;
-
-    reserve_body(ex, len);
+    if (!reserve_body(ex, len))
+        return budget_check(&ex->budget, &ex->req.refusal_why);
     buf_append(&ex->body_buf, data, len);
-    inflight_set(ex, ex->body_buf.len); /* only the stored bytes count, not the spare capacity */
     return OK;
 }
 
@@ -389,6 +368,16 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
     return MHD_YES;
 }
 
+/* Returns whether a lack of memory must not replace the reply: for a health check, and for an operator's action, which
+ * can take effect without a call. Both have small replies. */
+static bool is_exempt_from_budget(const struct exchange *ex)
+{
+    const struct route *route = ex->req.route;
+    bool is_action =
+        ex->caller_kind == CALLER_OPERATOR && (route->access & ROLE_ADMIN) != 0 && strcmp(route->method, "GET") != 0;
+    return is_action || request_is_health_check(&ex->req);
+}
+
 /* Runs the first handler of a request whose body is complete. */
 static enum MHD_Result on_body_end(struct exchange *ex)
 {
@@ -400,30 +389,9 @@ static enum MHD_Result on_body_end(struct exchange *ex)
     if (ex->req.route == NULL)
         return run_handler(ex, reply_to_options);
 
+    ex->is_exempt = is_exempt_from_budget(ex);
     ex->req.refusal = request_read_body(&ex->req, &ex->req.refusal_why);
     return run_handler(ex, ex->req.refusal == OK ? ex->req.route->run : reply_with_refusal);
-}
-
-/* Checks the token and the memory limit again after a wait. Returns false, with req.refusal set, if the request must be
- * refused. */
-static bool can_continue(struct exchange *ex)
-{
-    /* A reader can wait for long, so its token may have been revoked meanwhile. */
-    if (ex->req.is_reader)
-        ex->req.refusal = access_check_again(&ex->req, &ex->req.refusal_why);
-    if (ex->req.refusal != OK)
-        return false;
-
-    /* The next handler may build a large reply, so refuse the request if no memory is left. Raising to 0 bytes only
-     * checks that.
-     *
-     * A refusal skips the next handler, which is harmless only after READ calls: their answers are freed with the
-     * request, while other results must be freed by that handler. And request_can_drop_reply excludes requests that may
-     * have changed data, whose clients must learn the outcome. */
-    bool has_waited_for_reads = ex->req.calls_count > 0 && ex->req.calls[0].kind == NODE_CALL_READ;
-    if (has_waited_for_reads && request_can_drop_reply(&ex->req))
-        ex->req.refusal = inflight_raise_to(ex, 0, &ex->req.refusal_why);
-    return ex->req.refusal == OK;
 }
 
 /* The library calls this when the head has arrived, for each piece of the body, at the end of the body, and each
@@ -457,8 +425,10 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
         /* Save what the finished calls have brought: the answers of other nodes, and the slot's leader. */
         exchange_keep_remote_answers(ex);
         note_leader_for_reply(&ex->req);
-        /* During the wait, the token may have been revoked, or memory may have run out. */
-        if (!can_continue(ex))
+        /* A reader can wait for long, so its token may have been revoked meanwhile. */
+        if (ex->req.is_reader)
+            ex->req.refusal = access_check_again(&ex->req, &ex->req.refusal_why);
+        if (ex->req.refusal != OK)
             return run_handler(ex, reply_with_refusal);
 
         /* The next handler may read the database, but this thread must not wait for the disk. So try to answer its

@@ -33,15 +33,6 @@ bool request_is_health_check(const struct request *req)
     return request_is_always_served(req) && !query_has(&req->query, "maintenance");
 }
 
-bool request_can_drop_reply(const struct request *req)
-{
-    if (req->route == NULL || request_is_health_check(req) || exchange_of(req)->has_written)
-        return false;
-
-    /* Some routes that only read use POST. They accept the role `read`. */
-    return strcmp(req->route->method, "GET") == 0 || (req->route->access & ROLE_READ) != 0;
-}
-
 /* Adds a header, unless value is NULL. Returns false if the library fails, which it does only without memory, or for
  * a line break in the value. */
 static bool add_header(struct MHD_Response *response, const char *name, const char *value)
@@ -99,17 +90,47 @@ static struct bytes body_of(const struct exchange *ex)
     return ex->static_body.len > 0 ? ex->static_body : buf_bytes(&ex->req.out);
 }
 
-void response_indent(struct exchange *ex)
+/* Indents a JSON reply, if the client has asked for that with `?pretty`. */
+static void indent_reply(struct exchange *ex)
 {
-    struct buf indented = BUF_INIT;
-    if (!ex->is_pretty || (ex->req.media != MEDIA_JSON && ex->req.media != MEDIA_PROBLEM))
+    enum { INDENTATION_USUAL_BYTES = 1024 };
+    struct buf indented = {.budget = &ex->budget};
+    bool is_json = ex->req.media == MEDIA_JSON || ex->req.media == MEDIA_PROBLEM;
+    if (!ex->is_pretty || !is_json || !buf_try_reserve(&indented, body_of(ex).len + INDENTATION_USUAL_BYTES))
         return;
 
     jvalue_append_pretty(&indented, body_of(ex));
     ex->static_body = BYTES_NONE; /* it would be sent in place of req.out */
     buf_done(&ex->req.out);
     ex->req.out = indented;
-    ex->is_pretty = false; /* so that a second call does nothing */
+}
+
+/* Drops the calls, the stream or the reply that a handler has prepared, and replies with an error instead. */
+static void refuse_instead(struct exchange *ex, const struct why *why)
+{
+    for (uint32_t i = 0; ex->wants_to_wait && i < ex->req.calls_count; i++)
+        blob_unref(ex->req.calls[i].command);
+    ex->req.calls_count = 0;
+    exchange_end_wait(ex);
+
+    ex->stream_more = NULL;
+    ex->static_body = BYTES_NONE;
+    ex->req.retry_after = NULL;
+    reply_instead(&ex->req, why->err, why);
+}
+
+void response_run_handler(struct exchange *ex, request_handler *handler)
+{
+    exchange_end_wait(ex);
+    handler(&ex->req);
+    ex->cached_answers = NULL; /* the next handler must not mistake them for the answers to its own queries */
+
+    if (!ex->wants_to_wait && ex->stream_more == NULL)
+        indent_reply(ex);
+    if (ex->req.media == MEDIA_NDJSON)
+        jwrite_escape_line_ends(&ex->req.out, /* start */ 0);
+    if (budget_has_refused(&ex->budget))
+        refuse_instead(ex, &ex->budget.refusal);
 }
 
 /* Records that len more bytes were passed to the library, and gives the client more time for them. */
@@ -140,21 +161,23 @@ static ssize_t read_reply(void *cls, uint64_t offset, char *to, size_t max)
     return copy_to_library(ex, to, max);
 }
 
-/* Makes a stream wait for HTTP_MEMORY_PAUSE_MS, so that other requests can free memory. Streams have no plain sleep, so
- * this waits for changes in an empty list of channels until the wait times out. */
-static void pause_for_memory(struct request *req)
+/* Lets a stream write its next part. If the last part lacked memory, the stream first pauses until it gets as much. */
+static enum stream_next write_part_or_pause(struct exchange *ex)
 {
-    /* The wait clears calls_count. Restore it, because the stream has not taken the results of its calls yet. */
-    uint32_t calls_count = req->calls_count;
-    request_wait_changes(req, /* no interests */ NULL, 0, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS, /* next */ NULL);
-    req->calls_count = calls_count;
-}
+    /* The answers of calls must not wait, because their messages could be deleted meanwhile. At shutdown, the stream
+     * must be able to end. */
+    bool may_pause =
+        ex->remote_answers_bytes == 0 && !budget_has_refused(&ex->budget) && !http_is_stopping(ex->req.http);
+    uint64_t lacking_bytes = ex->refused_bytes - MIN(ex->refused_bytes, ex->budget.used_bytes);
+    if (may_pause && !budget_reserve(&ex->budget, lacking_bytes)) {
+        /* Streams have no plain sleep, so wait for changes in an empty list of channels. */
+        request_wait_changes(&ex->req, NULL, 0, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS, /* next */ NULL);
+        return STREAM_WAITS;
+    }
 
-/* Call this before each part of a reply is sent. */
-static void keep_lines_whole(struct request *req)
-{
-    if (req->media == MEDIA_NDJSON || req->media == MEDIA_EVENTS)
-        jwrite_escape_line_ends(&req->out, /* start */ 0);
+    if (!budget_has_refused(&ex->budget))
+        ex->refused_bytes = 0;
+    return ex->stream_more(&ex->req);
 }
 
 enum stream_next response_write_part(struct exchange *ex)
@@ -162,29 +185,25 @@ enum stream_next response_write_part(struct exchange *ex)
     struct why why;
     buf_clear(&ex->req.out);
     ex->streamed = 0;
-    ex->wants_to_wait = false; /* the callback sets it if it asks to wait */
+    exchange_end_wait(ex);
 
     /* The operator may have revoked the client's access token since the last part. Then the stream ends. A download of
      * raw bytes ends with a broken connection, so that the client does not take it for complete. */
     if (access_check_again(&ex->req, &why) != OK)
         return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
 
-    /* All requests share a memory budget. With 0 bytes, inflight_raise_to reserves nothing, and only tests whether the
-     * budget is used up. If it is, try again after a pause. At shutdown, always run the callback, so that it can end
-     * the stream. */
-    enum stream_next ret = STREAM_WAITS;
-    if (http_is_stopping(ex->req.http) || inflight_raise_to(ex, 0, &why) == OK)
-        ret = ex->stream_more(&ex->req);
-    else
-        pause_for_memory(&ex->req);
-    keep_lines_whole(&ex->req);
+    enum stream_next ret = write_part_or_pause(ex);
+    if (ex->budget.refusal.err == ERR_TOO_LARGE) { /* no pause would help */
+        log_every(1000, LOG_LEVEL_WARN, "http", "a stream needs more memory than one request may use",
+                  "hint=\"raise http.max_inflight_bytes\" " ORIGIN_FIELDS, ORIGIN_ARGS(ex->req.id, ex->req.trace));
+        ret = STREAM_BREAKS;
+    }
 
-    /* Free what the stream no longer needs, including a large buffer before a wait, which may be long. Charge the rest
-     * to the memory budget. */
+    /* Keep only the part, because the client may take long to read it. */
     exchange_end_part(ex);
-    if (ret == STREAM_WAITS && ex->req.out.capacity > HTTP_KEPT_BYTES)
-        buf_done(&ex->req.out);
-    inflight_set(ex, exchange_memory(ex));
+    if (ex->req.out.capacity > 2 * ex->req.out.len + HTTP_KEPT_BYTES / 4)
+        buf_shrink(&ex->req.out);
+    inflight_settle(ex);
     return ret;
 }
 
@@ -282,15 +301,6 @@ static struct MHD_Response *new_response(struct exchange *ex)
     return MHD_create_response_from_buffer(body.len, (void *)(uintptr_t)data, MHD_RESPMEM_PERSISTENT);
 }
 
-/* Replaces the reply to a read by a 503 if it would exceed the memory limit. A static body uses no memory. */
-static void refuse_reply_above_memory_limit(struct exchange *ex)
-{
-    struct why why;
-    if (ex->static_body.len == 0 && request_can_drop_reply(&ex->req) &&
-        inflight_raise_to(ex, ex->req.out.len, &why) != OK)
-        reply_instead(&ex->req, ERR_BUSY, &why);
-}
-
 /* Ends a JSON reply with a newline, so that a shell prompt after it begins on its own line. */
 static void end_json_with_newline(struct request *req)
 {
@@ -329,10 +339,7 @@ enum MHD_Result response_queue(struct exchange *ex)
 {
     assert(ex->req.status != 0);
 
-    keep_lines_whole(&ex->req);
     if (ex->stream_more == NULL) {
-        response_indent(ex);
-        refuse_reply_above_memory_limit(ex);
         make_event_source_retry(ex); /* a browser's EventSource would not reconnect after a 503 or 504 */
         end_json_with_newline(&ex->req);
     }
@@ -345,7 +352,7 @@ enum MHD_Result response_queue(struct exchange *ex)
      * values can be in the request's arena. */
     if (ex->stream_more == NULL)
         exchange_free_all_but_reply(ex);
-    inflight_set(ex, exchange_memory(ex)); /* what is left counts towards the memory limit */
+    inflight_settle(ex);
 
     ex->stage = REQUEST_REPLIED;
     connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);

@@ -225,15 +225,13 @@ void suspend_refuse_overdue(struct loop *loop);
  * stream goes on. Thread: the loop's or a worker's */
 enum stream_next response_write_part(struct exchange *ex);
 
-/* For a request with `?pretty`, replaces a JSON reply by an indented copy. Thread: the loop's or a worker's */
-void response_indent(struct exchange *ex);
+/* Runs a handler. If the request's budget has refused memory, replaces whatever the handler has prepared by that
+ * refusal. Thread: the loop's or a worker's */
+void response_run_handler(struct exchange *ex, request_handler *handler);
 /* Returns whether the route is one for health checks, which is served even during shutdown. */
 bool request_is_always_served(const struct request *req);
 /* Returns whether the request is a health check that never waits, and has a small reply. No limit refuses it. */
 bool request_is_health_check(const struct request *req);
-/* Returns whether the reply may be replaced by a 503 to save memory. Only the reply to a read may: a request that may
- * have changed something must report its result, and that reply is small anyway. */
-bool request_can_drop_reply(const struct request *req);
 
 /* ---- acceptor.c: called by the first loop ---------------------------------------------------- */
 /* Resumes accepting once the lobby of a listener has room again. When the server stops, closes the listeners instead.

@@ -28,8 +28,8 @@ static void count_call_ended(struct exchange *ex)
 static void on_call_done(struct node_call *call, void *arg)
 {
     struct exchange *ex;
-    (void)call;
     CAST_OBJ(ex, arg, EXCHANGE_MAGIC);
+    exchange_charge_answer(ex, call);
     count_call_ended(ex);
 }
 
@@ -76,6 +76,10 @@ static void start_calls(struct exchange *ex)
     if (is_abandoned_change(ex))
         refuse_abandoned(&ex->req);
 
+    /* Once a write may have begun, an error reply must no longer claim that nothing was done. */
+    for (uint32_t i = 0; i < ex->req.calls_count; i++)
+        ex->has_written |= may_write(&ex->req, &ex->req.calls[i]);
+
     /* Count one call too many until the count_call_ended below, so that the request cannot return to its loop before
      * all its calls are started. */
     atomic_store(&ex->open_calls, ex->req.calls_count + 1);
@@ -85,8 +89,6 @@ static void start_calls(struct exchange *ex)
         struct node_call *call = &ex->req.calls[i];
         call->on_done = on_call_done;
         call->arg = ex;
-        /* Once a write may have begun, an error reply must no longer claim that nothing was done. */
-        ex->has_written |= may_write(&ex->req, call);
         enum err err = node_call_start(ex->req.http->node, call, &call->why);
 
         /* The node does not call on_done for a call that did not start. */
@@ -144,8 +146,7 @@ void suspend_wait(struct exchange *ex)
 {
     assert(ex->req.status == 0); /* the handler has set no reply */
 
-    /* The request keeps its memory while it waits. Count that against the limit for all requests. */
-    inflight_set(ex, exchange_memory(ex));
+    inflight_settle(ex);
     ex->stage = REQUEST_WAITING;
 
     bool waits_for_calls = ex->wake_ms == 0; /* the other two waits always have an end time */
@@ -189,17 +190,9 @@ static void run_next_step(struct exchange *ex)
         ex->part_next = response_write_part(ex); /* whether the stream continues, waits or ends */
         ex->has_part = true;
     } else {
-        ex->next_handler(&ex->req);
-
-        /* If the handler has started neither a wait nor a stream, the reply is complete. If the client asked for
-         * `?pretty`, indent it here, so that the event loop need not. */
-        if (!ex->wants_to_wait && ex->stream_more == NULL)
-            response_indent(ex);
+        response_run_handler(ex, ex->next_handler);
     }
 
-    /* cached_answers may hold query results for the handler that has just run. The next handler must not mistake them
-     * for the results of its own queries. */
-    ex->cached_answers = NULL;
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);
 }

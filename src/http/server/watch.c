@@ -16,10 +16,8 @@
 
 #include "base/alloc.h"
 #include "http/request/access.h"
-#include "http/request/internal/inflight.h"
 
 enum {
-    TOPIC_BYTES = 96, /* memory of a topic and its map entry, charged to the reader that added it */
     /* minimum time between wake-ups, so that readers of a busy channel get several messages at once */
     CHANGES_EVERY_MS = 2,
     DEADLINES_EVERY_MS = 20 /* timeouts are handled in batches, at most this often */
@@ -144,7 +142,6 @@ static void add_waiter(struct watch *watch, struct waiter *waiter, const struct 
         list_init(&topic->waiters);
         list_append(&watch->topics_by_slot[interest->slot], &topic->link);
         map_put_u64(watch->topics, key, topic);
-        waiter->ex->watch_bytes += TOPIC_BYTES;
     }
 
     waiter->topic = topic;
@@ -191,9 +188,8 @@ void watch_add(struct watch *watch, struct exchange *ex)
     list_append(&watch->readers, &ex->wake_link);
     heap_push(&watch->deadlines, &ex->deadline, ex->wake_ms);
 
-    /* Register one waiter for each interest. Their memory counts towards the limit for requests (inflight_set). */
+    /* Register one waiter for each interest. The request has paid HTTP_INTEREST_BYTES for each. */
     ex->waiters = ex->interests_count == 0 ? NULL : alloc_array(ex->interests_count, sizeof(*ex->waiters));
-    ex->watch_bytes = ex->interests_count * sizeof(*ex->waiters);
 
     mutex_lock(&watch->lock);
     list_init(&ex->due_link);
@@ -202,7 +198,6 @@ void watch_add(struct watch *watch, struct exchange *ex)
         add_waiter(watch, &ex->waiters[i], &ex->interests[i]);
     }
     mutex_unlock(&watch->lock);
-    inflight_set(ex, exchange_memory(ex));
 
     /* From here on, every change wakes the reader. But it may have missed one since its last read (at the log index
      * interest->index): new data, or a reload of the access tokens. If so, end the wait at once. */
@@ -233,7 +228,6 @@ static void end_wait(struct watch *watch, struct exchange *ex, void (*on_due)(st
 
     free(ex->waiters);
     ex->waiters = NULL;
-    ex->watch_bytes = 0;
 
     list_remove(&ex->wake_link);
     heap_remove(&watch->deadlines, &ex->deadline);

@@ -222,7 +222,8 @@ void wukong_write_message(struct request *req, const struct msg_message *message
 
     jwrite_key(out, "payload");
     buf_put_u8(out, '"');
-    base64_append(out, message->body.payload);
+    if (buf_try_reserve(out, base64_encoded_len(message->body.payload.len)))
+        base64_append(out, message->body.payload);
     buf_append_string(out, "\"}");
 }
 

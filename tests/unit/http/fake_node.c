@@ -538,16 +538,17 @@ static void fill_page(struct fake_channel *channel, const struct msg_page_query 
                 ret->next_seq = below;
         ret->more = ret->next_seq != 0;
     }
-    uint64_t seq = query->descending ? to : from;
+    uint64_t seq = query->descending ? to : from, bytes = 0;
     while (seq >= from && seq <= to && seq > 0) {
         if (ranges_has(&channel->deleted, seq)) {
             ranges_add(&holes, seq, seq);
         } else if (in_time(query, &channel->messages[seq - 1].message)) {
-            if (ret->messages_count == query->limit) {
+            if (ret->messages_count == query->limit || (query->max_bytes != 0 && bytes >= query->max_bytes)) {
                 ret->more = true;
                 ret->next_seq = seq;
                 break;
             }
+            bytes += channel->messages[seq - 1].message.body.payload.len;
             messages[ret->messages_count++] = copy_message(&channel->messages[seq - 1].message, arena);
         }
         seq = query->descending ? seq - 1 : seq + 1;

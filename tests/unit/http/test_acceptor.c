@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Limits on connections and memory, changes of options, and the admin listener. */
+/* Limits on connections, changes of options, and the admin listener. */
 #include <arpa/inet.h>
 #include <netinet/tcp.h>
 #include <netinet/in.h>
@@ -14,7 +14,6 @@
 #include "fake_node.h"
 #include "http/http.h"
 #include "http/request/internal/address_limits.h"
-#include "http/request/internal/inflight.h"
 #include "http/server/server.h"
 #include "suites.h"
 #include "sys/clock.h"
@@ -315,246 +314,6 @@ START_TEST(one_address_leaves_connections)
 }
 END_TEST
 
-/* ---- bytes in memory ----------------------------------------------------------------------------- */
-static const char announcement[] = "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\n"
-                                   "Content-Length: 60000\r\n\r\n";
-
-/* Bytes that were announced but not sent use no memory. */
-START_TEST(announced_bodies_hold_nothing)
-{
-    enum { COUNT = 20 };
-    struct client silent[COUNT], other;
-    static char body[50001];
-    memset(body, 'a', sizeof(body) - 1);
-    set_options();
-    options.max_body_bytes = options.max_message_bytes = 60000;
-    options.max_inflight_bytes = 100000;
-    start();
-    for (int i = 0; i < COUNT; i++) {
-        client_open(&silent[i], http_address(http));
-        send_text(&silent[i], announcement);
-    }
-    unit_wait_for(count_requests() == COUNT);
-    client_open(&other, http_address(http));
-    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
-    for (int i = 0; i < COUNT; i++)
-        client_close(&silent[i]);
-    client_close(&other);
-    stop();
-}
-END_TEST
-
-/* One client address cannot take all memory. */
-START_TEST(one_address_leaves_memory)
-{
-    enum { COUNT = 10, PART = 10000 };
-    struct client holding[COUNT];
-    static char body[2 * PART + 1];
-    memset(body, 'a', 2 * PART);
-    set_options();
-    options.max_body_bytes = options.max_message_bytes = 60000;
-    options.max_inflight_bytes = COUNT * PART;
-    start();
-    for (int i = 0; i < COUNT; i++) {
-        client_open(&holding[i], http_address(http));
-        send_text(&holding[i], announcement);
-        client_send(&holding[i], body, PART);
-    }
-    unit_wait_for(http->shared.inflight_bytes >= 7 * PART);
-    ck_assert_int_eq(ask_from("127.0.0.1", "POST", MESSAGES, body), 503);
-    ck_assert_int_eq(ask_from("127.0.0.2", "POST", MESSAGES, body), 201);
-    for (int i = 0; i < COUNT; i++)
-        client_close(&holding[i]);
-    stop();
-}
-END_TEST
-
-START_TEST(memory_for_bodies_is_limited)
-{
-    struct client holding, other, chunked;
-    static char body[50001];
-    set_options();
-    options.max_body_bytes = options.max_message_bytes = 60000;
-    options.max_inflight_bytes = 100000;
-    start();
-    client_open(&holding, http_address(http));
-    client_open(&other, http_address(http));
-    client_open(&chunked, http_address(http));
-    memset(body, 'a', sizeof(body) - 1);
-    send_text(&holding, announcement);
-    client_send(&holding, body, 50000);
-    client_send(&holding, body, 9000);
-    unit_wait_for(http->shared.inflight_bytes >= 59000);
-    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 503);
-    ck_assert(client_has(&other, "\"code\":\"busy\""));
-    ck_assert(client_has(&other, "Retry-After: 1\r\n"));
-    ck_assert(client_has(&other, "of the 100000 bytes allowed by 'http.max_inflight_bytes'"));
-    send_text(&chunked, "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\n"
-                        "Transfer-Encoding: chunked\r\n\r\nc350\r\n");
-    client_send(&chunked, body, 50000);
-    send_text(&chunked, "\r\n0\r\n\r\n");
-    ck_assert(client_read(&chunked, UNIT_WAIT_MS));
-    ck_assert_int_eq(chunked.status, 503);
-    ck_assert_uint_eq(fake_node_commands(node), 0);
-    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, JSON, "{\"payload\":\"\"}"), 201);
-    ck_assert_int_eq(client_ask(&other, "GET", "/livez", NULL, NULL), 200);
-    /* Memory that was released can be used again, also after a client has disconnected. */
-    client_close(&holding);
-    unit_wait_for(http->shared.inflight_bytes == 0);
-    for (int i = 0; i < 10; i++)
-        ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: application/octet-stream\r\n", body), 201);
-    ck_assert_int_eq(client_ask(&other, "GET", "/metrics", NULL, NULL), 200);
-    ck_assert(client_has(&other, "\nlethe_http_inflight_bytes 0\n"));
-    client_close(&other);
-    client_close(&chunked);
-    stop();
-}
-END_TEST
-
-/* A reply uses memory until the client has taken it. Further large replies get 503 meanwhile, but
- * monitoring and administration work. */
-START_TEST(memory_for_replies_is_limited)
-{
-    enum { PAYLOAD = 1024 * 1024, COUNT = 5, READERS = 3 };
-    static const char page[] = "GET " MESSAGES "?start_seq=1&limit=5 HTTP/1.1\r\nHost: x\r\n\r\n";
-    struct client lazy[READERS], *other = alloc(sizeof(*other));
-    char *body = alloc(PAYLOAD + 32);
-    int small = 4096;
-    snprintf(body, PAYLOAD + 32, "{\"payload\":\"%0*d\"}", PAYLOAD, 0);
-    set_options();
-    options.max_inflight_bytes = options.max_body_bytes;
-    start();
-    client_open(other, http_address(http));
-    for (int i = 0; i < COUNT; i++)
-        ck_assert_int_eq(client_ask(other, "POST", MESSAGES, JSON, body), 201);
-    for (int i = 0; i < READERS; i++) {
-        client_open(&lazy[i], http_address(http));
-        setsockopt(lazy[i].fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
-        send_text(&lazy[i], page);
-    }
-    unit_wait_for(count_readable(lazy, READERS) == READERS);
-    ck_assert_int_eq(client_ask(other, "GET", MESSAGES "?start_seq=1&limit=5", NULL, NULL), 503);
-    ck_assert(client_has(other, "\"code\":\"busy\""));
-    ck_assert(client_has(other, "Retry-After: 1\r\n"));
-    ck_assert_int_eq(client_ask(other, "GET", "/metrics", NULL, NULL), 200);
-    ck_assert_int_eq(client_ask(other, "GET", "/readyz", NULL, NULL), 200);
-    ck_assert_int_eq(client_ask(other, "POST", "/v1/admin/log:compact", JSON, "{}"), 200);
-    ck_assert_uint_le(http->shared.inflight_bytes, options.max_inflight_bytes);
-    for (int i = 0; i < READERS; i++)
-        client_close(&lazy[i]);
-    unit_wait_for(http->shared.inflight_bytes == 0);
-    client_close(other);
-    free(other);
-    free(body);
-    stop();
-}
-END_TEST
-
-/* ---- event loops that count memory at the same time -------------------------------------------------- */
-enum { TAKEN_BYTES = 5, ROUNDS_OF_TAKER = 200000 };
-
-static atomic_int above_limit, taken;
-
-static void take_often(void *arg)
-{
-    struct exchange *ex = arg;
-    struct why why;
-    for (int i = 0; i < ROUNDS_OF_TAKER; i++) {
-        if (inflight_raise_to(ex, TAKEN_BYTES, &why) != OK)
-            continue;
-        if (http->shared.inflight_bytes > options.max_inflight_bytes)
-            atomic_fetch_add(&above_limit, 1);
-        atomic_fetch_add(&taken, 1);
-        inflight_set(ex, 0);
-    }
-}
-
-/* The parts of unread exports count without a check of their size. */
-START_TEST(the_excess_of_one_address_refuses_no_other)
-{
-    struct address clients[2] = {0};
-    set_options();
-    start();
-    uint64_t max = options.max_inflight_bytes;
-    struct connection *connections = alloc_zero(3 * sizeof(*connections));
-    for (int i = 0; i < 3; i++) {
-        connections[i].exchange.address = &clients[i / 2];
-        connections[i].exchange.req.http = &http->shared;
-    }
-    struct exchange *unread = &connections[0].exchange, *same = &connections[1].exchange,
-                    *other = &connections[2].exchange;
-    inflight_set(unread, 2 * max);
-    ck_assert_int_eq(inflight_raise_to(same, 0, NULL), ERR_BUSY);
-    ck_assert_int_eq(inflight_raise_to(other, max / 4, NULL), OK);
-    ck_assert_int_eq(inflight_raise_to(other, max / 2, NULL), ERR_BUSY);
-    inflight_set(unread, 0);
-    inflight_set(other, 0);
-    ck_assert_uint_eq(http->shared.inflight_bytes + http->shared.excess_bytes, 0);
-    free(connections);
-    stop();
-}
-END_TEST
-
-/* Clients of several addresses can exceed the limit by any amount in that way. */
-START_TEST(each_kind_of_caller_has_its_own_memory)
-{
-    enum { CLIENTS = 4, OPERATOR = CLIENTS, ANONYMOUS, COUNT };
-    struct address clients[COUNT] = {0};
-    struct exchange *all[COUNT];
-    set_options();
-    start();
-    struct connection *connections = alloc_zero(COUNT * sizeof(*connections));
-    for (int i = 0; i < COUNT; i++) {
-        all[i] = &connections[i].exchange;
-        all[i]->address = &clients[i];
-        all[i]->req.http = &http->shared;
-    }
-    all[OPERATOR]->caller_kind = CALLER_OPERATOR;
-    all[ANONYMOUS]->caller_kind = CALLER_ANONYMOUS;
-    ck_assert_int_eq(inflight_raise_to(all[ANONYMOUS], HTTP_ANONYMOUS_BYTES + 1, NULL), ERR_BUSY);
-    ck_assert_int_eq(inflight_raise_to(all[ANONYMOUS], HTTP_ANONYMOUS_BYTES, NULL), OK);
-    ck_assert_uint_eq(http->shared.inflight_bytes, 0);
-    for (int i = 0; i < CLIENTS; i++)
-        inflight_set(all[i], options.max_inflight_bytes);
-    ck_assert_int_eq(inflight_raise_to(all[OPERATOR], HTTP_OPERATOR_BYTES, NULL), OK);
-    ck_assert_int_eq(inflight_raise_to(all[OPERATOR], HTTP_OPERATOR_BYTES + 1, NULL), ERR_BUSY);
-    for (int i = 0; i < CLIENTS; i++)
-        inflight_set(all[i], 0);
-    ck_assert_int_eq(inflight_raise_to(all[OPERATOR], HTTP_OPERATOR_BYTES + 1, NULL), OK);
-    inflight_set(all[OPERATOR], 0);
-    inflight_set(all[ANONYMOUS], 0);
-    ck_assert_uint_eq(http->shared.inflight_bytes + http->shared.operator_bytes + http->shared.anonymous_bytes, 0);
-    free(connections);
-    stop();
-}
-END_TEST
-
-START_TEST(two_event_loops_do_not_take_the_same_memory)
-{
-    struct thread threads[2] = {0};
-    struct address clients[2] = {0};
-    set_options();
-    start();
-    options.max_inflight_bytes = http->shared.options.max_inflight_bytes = 2 * TAKEN_BYTES - 1;
-    atomic_store(&above_limit, 0);
-    atomic_store(&taken, 0);
-    struct connection *connections = alloc_zero(2 * sizeof(*connections));
-    for (int i = 0; i < 2; i++) {
-        connections[i].exchange.address = &clients[i];
-        connections[i].exchange.req.http = &http->shared;
-        ck_assert_int_eq(thread_start(&threads[i], "taker", take_often, &connections[i].exchange), OK);
-    }
-    for (int i = 0; i < 2; i++)
-        thread_join(&threads[i]);
-    ck_assert_int_eq(atomic_load(&above_limit), 0);
-    ck_assert_int_gt(atomic_load(&taken), 0);
-    ck_assert_uint_eq(http->shared.inflight_bytes, 0);
-    ck_assert_uint_eq(clients[0].bytes + clients[1].bytes, 0);
-    free(connections);
-    stop();
-}
-END_TEST
-
 /* ---- options that change while the server runs ----------------------------------------------- */
 START_TEST(request_limits_can_change)
 {
@@ -717,9 +476,7 @@ Suite *suite_acceptor(void)
     return UNIT_SUITE(
         "acceptor", 60, addresses, a_client_without_network_is_given_up_in_time, connections_per_address_are_limited,
         idle_connections_make_room, operators_have_connections_of_their_own, one_address_leaves_connections,
-        one_address_leaves_memory, announced_bodies_hold_nothing, memory_for_bodies_is_limited,
-        memory_for_replies_is_limited, two_event_loops_do_not_take_the_same_memory,
-        the_excess_of_one_address_refuses_no_other, each_kind_of_caller_has_its_own_memory,
+
         silent_connections_cannot_fill_the_lobby, admin_requests_need_the_admin_listener, refuses_bad_options,
         request_limits_can_change, connection_limits_can_change, options_change_under_load);
 }

@@ -91,6 +91,14 @@ START_TEST(slow_body)
 }
 END_TEST
 
+static uint64_t count_received_bytes(void)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < http->loops_count; i++)
+        bytes += http->loops[i].stats->received_bytes;
+    return bytes;
+}
+
 /* Sends a body at about 6 KB/s for two seconds. Returns the status of the reply; 0: none. */
 static int send_steadily(uint32_t max_connections)
 {
@@ -109,7 +117,7 @@ static int send_steadily(uint32_t max_connections)
     struct pollfd poller = {.fd = client.fd, .events = POLLIN};
     for (unsigned i = 1; i <= PARTS; i++) {
         client_send(&client, part, PART);
-        unit_wait_for(http->shared.inflight_bytes >= i * PART || poll(&poller, 1, 0) == 1);
+        unit_wait_for(count_received_bytes() >= i * PART || poll(&poller, 1, 0) == 1);
         unit_clock_add(30);
     }
     client_read(&client, UNIT_WAIT_MS);

@@ -165,34 +165,27 @@ static int ask_many(const char *target)
     return status;
 }
 
-static void set_memory_limit(uint64_t bytes)
+/* Lets other requests use all memory that a large request could get, except for these bytes. */
+static void leave_memory(uint64_t bytes)
 {
-    __atomic_store_n(&http->shared.options.max_inflight_bytes, bytes, __ATOMIC_RELAXED);
+    static uint64_t taken_bytes;
+    uint64_t new_bytes = http->shared.options.max_inflight_bytes / 8 * 7 - bytes;
+    atomic_fetch_add(&http->shared.inflight_bytes, new_bytes - taken_bytes);
+    taken_bytes = new_bytes;
 }
 
 START_TEST(the_commands_of_a_job_count_as_memory_of_its_request)
 {
     start();
-    set_memory_limit(700000); /* enough for the body, but not for a copy for each of the 16 slots */
+    leave_memory(700000); /* enough for the body, but not for a copy for each of the 16 slots */
     uint64_t before = fake_node_commands(node);
     ck_assert_int_eq(ask_many("/v1/messages:delete"), 503);
     ck_assert(client_has(&client, "Retry-After:") && client_has(&client, "'http.max_inflight_bytes'"));
     ck_assert_uint_eq(fake_node_commands(node), before);
 
     ck_assert_int_eq(ask_ann("delete", ""), 202);
-    set_memory_limit(2000000);
+    leave_memory(2000000);
     ck_assert_int_eq(ask_many("/v1/messages:delete"), 202);
-    stop();
-}
-END_TEST
-
-START_TEST(a_scan_of_the_slots_is_refused_when_it_outgrows_the_limit)
-{
-    start();
-    set_memory_limit(100000); /* enough for the body, but not for what the handler makes of it */
-    ck_assert_int_eq(ask_many("/v1/messages:count"), 503);
-    ck_assert(client_has(&client, "'http.max_inflight_bytes'"));
-    ck_assert_int_eq(ask_ann("count", ""), 200);
     stop();
 }
 END_TEST
@@ -315,9 +308,9 @@ END_TEST
 
 Suite *suite_users(void)
 {
-    return UNIT_SUITE(
-        "users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
-        the_commands_of_a_job_count_as_memory_of_its_request, a_scan_of_the_slots_is_refused_when_it_outgrows_the_limit,
-        a_job_that_waits_names_the_nodes, a_job_that_is_done_does_not_run_again, slots_without_a_leader,
-        the_retry_of_a_job_that_has_begun_gets_no_503, exports_can_be_resumed, a_running_job_has_no_certificate);
+    return UNIT_SUITE("users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
+                      the_commands_of_a_job_count_as_memory_of_its_request, a_job_that_waits_names_the_nodes,
+                      a_job_that_is_done_does_not_run_again, slots_without_a_leader,
+                      the_retry_of_a_job_that_has_begun_gets_no_503, exports_can_be_resumed,
+                      a_running_job_has_no_certificate);
 }

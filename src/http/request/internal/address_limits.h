@@ -25,7 +25,6 @@ struct address {
     atomic_uint connections; /* those with a client's place at `http.listen` (server/places.h) */
     atomic_uint in_lobby, readers;
     atomic_uint_fast64_t bytes;
-    atomic_uint_fast64_t excess_bytes; /* the part of `bytes` above the share of one address */
 };
 
 struct address_limits {

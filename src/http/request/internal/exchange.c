@@ -13,6 +13,7 @@
 
 #include <string.h>
 
+#include "http/request/internal/inflight.h"
 #include "http/request/limits.h"
 #include "sys/clock.h"
 
@@ -20,17 +21,22 @@ void exchange_init(struct exchange *ex, struct http_shared *http)
 {
     ex->magic = EXCHANGE_MAGIC;
     ex->req.http = http;
-    arena_init(&ex->req.arena);
-    arena_init(&ex->scratch);
-    buf_init(&ex->body_buf);
-    buf_init(&ex->req.out);
+    ex->budget = (struct budget){.granted_bytes = HTTP_KEPT_BYTES, .extend = inflight_extend};
+    ex->req.arena = ex->scratch = ex->answers = (struct arena){.budget = &ex->budget};
+    ex->body_buf = ex->req.out = (struct buf){.budget = &ex->budget};
 }
 
-void exchange_done(struct exchange *ex)
+static void free_kept_memory(struct exchange *ex)
 {
     arena_done(&ex->req.arena);
     buf_done(&ex->body_buf);
     buf_done(&ex->req.out);
+    assert_in_tests(ex->budget.used_bytes == 0);
+}
+
+void exchange_done(struct exchange *ex)
+{
+    free_kept_memory(ex);
     ex->magic = 0;
 }
 
@@ -49,28 +55,56 @@ void exchange_begin(struct exchange *ex, const char *target)
     ex->req.target = arena_copy(&ex->req.arena, bytes_of_string(target));
 }
 
-/* Frees a buffer that is too large to keep for the next request. */
-static void free_if_large(struct buf *buf)
-{
-    if (buf->capacity > HTTP_KEPT_BYTES)
-        buf_done(buf);
-}
-
 /* An item in the list of answers that other nodes have sent for a request. */
 struct remote_answer {
     struct remote_answer *next;
     struct blob *blob; /* owned */
 };
 
+void exchange_charge_wait(struct exchange *ex, uint64_t bytes)
+{
+    budget_charge(&ex->budget, bytes);
+    ex->wait_bytes += bytes;
+}
+
+void exchange_end_wait(struct exchange *ex)
+{
+    budget_refund(&ex->budget, ex->wait_bytes);
+    ex->wait_bytes = ex->new_answers_bytes = 0;
+    ex->wants_to_wait = false;
+}
+
+void exchange_charge_answer(struct exchange *ex, struct node_call *call)
+{
+    if (call->kind == NODE_CALL_JOB && call->answer != NULL)
+        exchange_charge_wait(ex, call->answer->len);
+    if (call->kind != NODE_CALL_READ || call->answer == NULL)
+        return;
+
+    uint32_t bytes = call->answer->len;
+    if (ex->new_answers_bytes >= HTTP_ANSWER_BYTES_AT_ONCE && call != &ex->req.calls[0])
+        call->err = why_set(&call->why, ERR_WOULD_WAIT, "the answer for slot %u is postponed", call->slot);
+    else if (!budget_reserve(&ex->budget, bytes))
+        call->err = budget_check(&ex->budget, &call->why);
+    if (call->err != OK) {
+        blob_unref(call->answer);
+        call->answer = NULL;
+        return;
+    }
+
+    budget_charge(&ex->budget, bytes);
+    ex->remote_answers_bytes += bytes;
+    ex->new_answers_bytes += bytes;
+}
+
 void exchange_keep_remote_answers(struct exchange *ex)
 {
     for (uint32_t i = 0; i < ex->req.calls_count; i++) {
         if (ex->req.calls[i].kind != NODE_CALL_READ || ex->req.calls[i].answer == NULL)
             continue;
-        struct remote_answer *kept = arena_alloc(&ex->req.arena, sizeof(*kept));
+        struct remote_answer *kept = arena_alloc(&ex->answers, sizeof(*kept));
         *kept = (struct remote_answer){.next = ex->remote_answers, .blob = ex->req.calls[i].answer};
         ex->remote_answers = kept;
-        ex->remote_answers_bytes += kept->blob->len;
     }
 }
 
@@ -87,6 +121,7 @@ void exchange_free_answer(struct exchange *ex, struct node_call *call)
     *link = (*link)->next;
 
     ex->remote_answers_bytes -= call->answer->len;
+    budget_refund(&ex->budget, call->answer->len);
     blob_unref(call->answer);
     call->answer = NULL;
 }
@@ -115,11 +150,11 @@ void exchange_try_cache(struct exchange *ex)
 
     /* node_try_ask returns ERR_WOULD_WAIT if a query needs the disk. Give up then: needs_disk stays set, and a
      * disk-read thread runs all queries. Any other error is saved for the handler, like an answer. */
-    struct local_answer *answers = arena_alloc(&req->arena, count * sizeof(*answers));
+    struct local_answer *answers = arena_alloc(&ex->answers, count * sizeof(*answers));
     for (uint32_t i = 0; i < count; i++) {
         answers[i].why.err = OK;
-        answers[i].err = node_try_ask(http_node(req->http), &req->call.read.queries[i], &req->arena, &answers[i].answer,
-                                      &answers[i].why);
+        answers[i].err = node_try_ask(http_node(req->http), &req->call.read.queries[i], &ex->answers,
+                                      &answers[i].answer, &answers[i].why);
         if (answers[i].err == ERR_WOULD_WAIT)
             return;
     }
@@ -128,11 +163,14 @@ void exchange_try_cache(struct exchange *ex)
     ex->needs_disk = false;
 }
 
-uint64_t exchange_memory(const struct exchange *ex)
+void exchange_free_answers(struct exchange *ex)
 {
-    uint64_t part_answer_bytes = ex->part_answer == NULL ? 0 : ex->part_answer->len;
-    return ex->body_buf.len + ex->req.out.len + ex->req.arena.used + ex->scratch.used + ex->remote_answers_bytes +
-           part_answer_bytes + ex->watch_bytes + ex->reserved_bytes;
+    for (; ex->remote_answers != NULL; ex->remote_answers = ex->remote_answers->next)
+        blob_unref(ex->remote_answers->blob);
+    budget_refund(&ex->budget, ex->remote_answers_bytes);
+    ex->remote_answers_bytes = 0;
+    ex->cached_answers = NULL;
+    arena_done(&ex->answers);
 }
 
 void exchange_end_part(struct exchange *ex)
@@ -140,13 +178,7 @@ void exchange_end_part(struct exchange *ex)
     arena_done(&ex->scratch);
     blob_unref(ex->part_answer);
     ex->part_answer = NULL;
-}
-
-static void free_remote_answers(struct exchange *ex)
-{
-    for (; ex->remote_answers != NULL; ex->remote_answers = ex->remote_answers->next)
-        blob_unref(ex->remote_answers->blob);
-    ex->remote_answers_bytes = 0;
+    exchange_free_answers(ex);
 }
 
 /* Lets the handler free what its state owns. That state is in the arena, so call this before the arena is freed. */
@@ -160,17 +192,17 @@ static void run_handler_cleanup(struct exchange *ex)
 void exchange_free_all_but_reply(struct exchange *ex)
 {
     run_handler_cleanup(ex);
-    buf_clear(&ex->body_buf);
-    free_if_large(&ex->body_buf);
+    if (ex->body_buf.capacity > HTTP_KEPT_BYTES)
+        buf_done(&ex->body_buf);
     arena_done(&ex->scratch);
-    free_remote_answers(ex);
+    exchange_free_answers(ex);
     ex->reserved_bytes = 0;                    /* ends the reservation of request_reserve */
     if (ex->req.arena.used <= HTTP_KEPT_BYTES) /* a small arena is kept for the next request */
         return;
 
     /* The arena is large. Replace it by a new one that has only the strings for the access log and the audit log. */
     struct arena old_arena = ex->req.arena;
-    arena_init(&ex->req.arena);
+    ex->req.arena = (struct arena){.budget = &ex->budget};
     ex->req.target = arena_copy(&ex->req.arena, ex->req.target);
     if (ex->req.caller.name != NULL)
         ex->req.caller.name = arena_string(&ex->req.arena, bytes_of_string(ex->req.caller.name));
@@ -204,12 +236,12 @@ void exchange_end(struct exchange *ex)
 {
     run_handler_cleanup(ex);
 
-    free_if_large(&ex->body_buf);
-    free_if_large(&ex->req.out);
-    exchange_end_part(ex); /* frees what the last part of a streamed reply has used */
-    free_remote_answers(ex);
-    if (ex->req.arena.used > HTTP_KEPT_BYTES)
-        arena_done(&ex->req.arena);
+    exchange_end_wait(ex);
+    exchange_end_part(ex);
+    if (ex->budget.used_bytes > HTTP_KEPT_BYTES)
+        free_kept_memory(ex);
+    ex->reserved_bytes = 0;
+    inflight_settle(ex);
 
     ex->stage = REQUEST_NEW;
     if (ex->req.is_reader)

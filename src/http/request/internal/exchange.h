@@ -54,14 +54,18 @@ struct exchange {
     /* A call that may change data was started. The server must then not replace the reply by a 503, because the write
      * may have happened. */
     bool has_written;
+    bool is_exempt;                       /* the budget refuses nothing; see is_exempt_from_budget */
     bool wants_token, has_bad_token;      /* for the header WWW-Authenticate */
     unsigned tokens_version;              /* access->version when the token was checked */
-    struct remote_answer *remote_answers; /* in arena; answers of other nodes, kept until the end */
-    /* remote_answers_bytes: the size of the answers in `remote_answers`. counted_bytes: this request's memory, as
-     * counted towards `http.max_inflight_bytes` (inflight.h) */
-    uint64_t remote_answers_bytes, counted_bytes;
-    uint64_t reserved_bytes;                                  /* see request_reserve */
+    struct remote_answer *remote_answers; /* in `answers`; those of other nodes */
     uint64_t received_bytes, max_discarded_bytes, sent_bytes; /* of the bodies */
+
+    /* memory, in bytes */
+    uint64_t remote_answers_bytes; /* charged for the answers of other nodes to READ calls */
+    uint64_t new_answers_bytes;    /* the part of it that has arrived during this wait */
+    uint64_t wait_bytes;           /* charged until this wait ends: for commands, interests and other answers */
+    uint64_t reserved_bytes;       /* see request_reserve */
+    uint64_t refused_bytes;        /* the total that the budget was last refused; a stream waits for that much */
 
     /* waiting */
     bool wants_to_wait; /* set by the request_wait functions, cleared before next_handler runs */
@@ -74,14 +78,13 @@ struct exchange {
     const struct request_interest *interests; /* borrowed */
     uint32_t interests_count;
     struct request_interest own_interest; /* storage for request_wait_applied */
-    struct waiter *waiters;               /* these four belong to server/watch.c */
-    uint64_t watch_bytes;
+    struct waiter *waiters;               /* these three belong to server/watch.c */
     struct heap_node deadline;
     struct list due_link;
     uint64_t worker_since_ms; /* when the request was queued for a worker; later, when the worker began */
     bool needs_disk;          /* the next handler, or the next part of a stream, must run on a disk-read thread */
     bool is_on_worker;        /* the handler is running on a worker thread now, of either pool */
-    /* in arena: the answers that exchange_try_cache has read for req.call, valid only for the next handler; or NULL */
+    /* in `answers`: those that exchange_try_cache has read for req.call, valid only for the next handler; or NULL */
     struct local_answer *cached_answers;
     struct list wake_link;
     struct mailbox_item mail; /* sent to the loop when all calls have ended, or a worker is done */
@@ -95,7 +98,9 @@ struct exchange {
 
     struct request req;   /* everything from req.arena on stays for the next request */
     struct arena scratch; /* memory for the current part of a stream; in other requests, for request_scratch */
+    struct arena answers; /* for request_answer */
     struct buf body_buf;
+    struct budget budget; /* of all the arenas and buffers */
 
     /* set by the server when the connection opens */
     unsigned magic;
@@ -128,8 +133,15 @@ void exchange_free_answer(struct exchange *ex, struct node_call *call);
  * sends the handler to a disk-read thread. But small queries are first tried on the cache. If that answers them all,
  * the handler stays on the event loop, and gets the results from ex->cached_answers. */
 void exchange_try_cache(struct exchange *ex);
-/* Returns the bytes in use for the body, the handler and the reply. */
-uint64_t exchange_memory(const struct exchange *ex);
+/* Frees all answers to the request's queries. */
+void exchange_free_answers(struct exchange *ex);
+/* Charges the budget for the answer of a call that has just ended. Drops the answer of a READ, and fails the call, if it
+ * is refused or postponed (request_is_postponed). Thread: the node's loop, while the request waits */
+void exchange_charge_answer(struct exchange *ex, struct node_call *call);
+/* Charges the budget for memory that is in use until the next wait has ended. */
+void exchange_charge_wait(struct exchange *ex, uint64_t bytes);
+/* Call this before a handler or the next part of a stream. */
+void exchange_end_wait(struct exchange *ex);
 /* Frees the request's memory, except for the reply and what the access log and the audit log need. Call it when the
  * reply is complete. */
 void exchange_free_all_but_reply(struct exchange *ex);
