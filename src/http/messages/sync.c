@@ -66,10 +66,8 @@ struct sync {
     struct node_call *calls; /* one for each group */
     uint32_t groups_count;
     struct request_interest *interests; /* one for each entry; NULL: the request has not waited yet */
-    /* Size of other nodes' answers, which stay in memory until the reply. At MSG_PAGE_MAX_BYTES the wait ends */
-    uint64_t remote_bytes;
-    uint64_t reply_bytes;     /* size of the changes found so far */
-    bool has_omitted_changes; /* not everything fits into the reply, so the client should ask again */
+    uint64_t reply_bytes;               /* size of the changes found so far */
+    bool has_omitted_changes;           /* not everything fits into the reply, so the client should ask again */
 };
 
 /* ---- the request ----------------------------------------------------------------------------- */
@@ -439,10 +437,6 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
 
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->reply_bytes;
 
-    /* call->answer is set if another node has answered. Such answers are freed only with the request, so add up their
-     * sizes: is_wait_over ends a wait that has collected too much. */
-    if (call != NULL && call->answer != NULL)
-        sync->remote_bytes += call->answer->len;
     enum err err = call != NULL ? node_answer(node, call, /* query */ 0, arena, &answer, &why)
                                 : node_ask(node, &group->query, arena, &answer, &why);
     if (err == OK)
@@ -542,13 +536,10 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     request_wait_changes(req, sync->interests, count, sync->wait_end_ms, continue_after_wait);
 }
 
-/* Returns whether the request must reply now, even without changes: its time is up, the server stops, or the answers
- * of other nodes, which stay in memory until the reply, have grown too large. */
+/* Returns whether the request must reply now, even without changes: its time is up, or the server stops. */
 static bool is_wait_over(struct request *req, const struct sync *sync)
 {
-    if (clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http))
-        return true;
-    return sync->remote_bytes >= MSG_PAGE_MAX_BYTES;
+    return clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http);
 }
 
 /* Looks for changes in all groups. Replies if there are any, or if the request may not wait longer. Otherwise it starts
@@ -572,10 +563,13 @@ static void run_pass(struct request *req)
     if (has_any_error(sync))
         sync->wait_end_ms = MIN(sync->wait_end_ms, req->started_us / 1000 + ERROR_WAIT_MS);
 
-    if (has_any_change(sync) || is_wait_over(req, sync))
+    if (has_any_change(sync) || is_wait_over(req, sync)) {
         send_reply(req, sync);
-    else if (!start_reads(req, sync, /* is_first_pass */ false))
-        wait_for_changes(req, sync);
+    } else {
+        request_free_answers(req); /* they have no change */
+        if (!start_reads(req, sync, /* is_first_pass */ false))
+            wait_for_changes(req, sync);
+    }
 
     arena_done(&arena);
 }

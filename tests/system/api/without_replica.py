@@ -29,9 +29,8 @@ LEFT_OUT = {
     # They need more slots.
     *("test_parallel_erasures_all_begin", "test_requests_for_jobs_do_not_grow_with_each_reading"),
     "test_feed_is_checked",
-    # They count pages or bytes, of which a node without a replica needs more.
+    # It counts pages, of which a node without a replica needs more.
     "test_reply_sizes.test_search",
-    "test_ten_thousand_waits_fit_into_the_default_memory",
 }
 
 
