@@ -200,6 +200,9 @@ void wukong_write_client_msg_no(struct buf *out, const struct message_body *mess
 void wukong_write_message(struct request *req, const struct msg_message *message)
 {
     struct buf *out = &req->out;
+    if (!buf_try_reserve(out, base64_encoded_len(message->body.payload.len)))
+        return;
+
     buf_append_string(out, "{\"header\":{");
     jwrite_member_u64(out, "no_persist", message->body.header[WUKONG_NO_PERSIST]);
     jwrite_member_u64(out, "red_dot", message->body.header[WUKONG_RED_DOT]);
@@ -222,8 +225,7 @@ void wukong_write_message(struct request *req, const struct msg_message *message
 
     jwrite_key(out, "payload");
     buf_put_u8(out, '"');
-    if (buf_try_reserve(out, base64_encoded_len(message->body.payload.len)))
-        base64_append(out, message->body.payload);
+    base64_append(out, message->body.payload);
     buf_append_string(out, "\"}");
 }
 

@@ -13,7 +13,6 @@ import os
 import re
 import select
 import socket
-import time
 
 from tests.lib import BUILD, JSON, LETHED, check, equal
 from tests.lib import run as run_program
@@ -27,8 +26,9 @@ CI_SECONDS = 0
 SECONDS = 240
 MIB = 1 << 20
 BODY_MAX = 8 * MIB
-CLIENTS = 600  # of the 768 connections that one address may have
-CROWD_SECONDS = 5
+CLIENTS_MIN = 24  # more than a node has threads for requests
+CLIENTS_MAX = 600  # of the 768 connections that one address may have
+CROWD_CPU_MS = 4000
 UPLOADED_MAX = 256 * MIB  # by all clients of one crowd
 ROLES = {"tenant": "read@2/t-,write@2/t-,delete@2/t-", "neighbour": "read@2/n,write@2/n", "operator": "admin"}
 MINE = {"channel_type": 2, "channel_prefix": "t-"}
@@ -119,7 +119,7 @@ def writes():
     lines = [text[n * 1000 :][:8000] + "\n" for n in range(1024)]
     yield 201, "POST", own + "/messages", {"payload": "\x01" * MIB}
     yield 201, "POST", own + "/messages", {"payload": text}
-    yield 200, "PUT", own + "/messages/1", {"payload": text}
+    yield 200, "PUT", own + "/messages/1", {"payload": text, "expected_version": 1}
     yield 200, "POST", "/message/send", {
         **place("t-writes"),
         "from_uid": "bob",
@@ -188,7 +188,7 @@ def ask_alone(nodes, method, target, body):
     return reply.status, grown, seconds * 1000
 
 
-def ask_in_crowd(nodes, tokens, method, target, body):
+def ask_in_crowd(nodes, tokens, clients, method, target, body):
     """Returns the most private memory of a node, in MiB. Another address must be served meanwhile."""
     node, body = nodes[-1], body or b""
     head = f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {node.token}\r\n"
@@ -199,27 +199,25 @@ def ask_in_crowd(nodes, tokens, method, target, body):
     with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(16) as pool:
         links = [
             stack.enter_context(socket.create_connection(("127.0.0.1", node.port), SLOW, ("127.0.0.2", 0)))
-            for _ in range(min(CLIENTS, UPLOADED_MAX // len(request)))
+            for _ in range(min(clients, UPLOADED_MAX // len(request)))
         ]
         unanswered = select.poll()
         for link in links:
             unanswered.register(link, select.POLLIN)
             pool.submit(link.sendall, request)
 
-        def is_over():
+        def all_have_replies():
             nonlocal peak
             for one in nodes:
                 check(one.is_running(), f"{method} {target[:80]}: node {one.id} has ended")
                 peak = max(peak, private_mib(one))
-            return len(unanswered.poll(0)) == len(links) or time.monotonic() > end
+            return len(unanswered.poll(0)) == len(links)
 
-        end = time.monotonic() + CROWD_SECONDS
-        while not is_over():
-            time.sleep(0.02)
+        wait_until(all_have_replies, SLOW, f"{method} {target[:80]}: all clients get a reply", pause=0.02)
         neighbour = {"Authorization": "Bearer " + tokens["neighbour"]}
         node.ask("POST", room("n") + "/messages", {"payload": "x" * 1000}, neighbour, expect=201)
         node.ask("GET", room("n") + "/messages", None, neighbour, expect=200)
-        is_over()
+        all_have_replies()
     return peak
 
 
@@ -247,10 +245,11 @@ def attack(context, size, table):
         status, grown, milliseconds = ask_alone(nodes, method, target, body)
         check(status == expected if expected else status < 500, f"{method} {target[:80]}: status {status}")
         if status != 403:
-            peak = ask_in_crowd(nodes, tokens, method, target, body)
+            clients = min(CLIENTS_MIN + int(CROWD_CPU_MS / milliseconds), CLIENTS_MAX)
+            peak = ask_in_crowd(nodes, tokens, clients, method, target, body)
             highest = max(highest, peak)
             row = (size, f"{method} {target[:80]}", len(body or b""), status, round(grown), round(milliseconds), peak)
-            print("", *row, "", sep=" | ", file=table, flush=True)
+            print("|", " | ".join(map(str, row)), "|", file=table, flush=True)
     context.note(f"{'through another node' if size > 1 else 'one node'}: {highest} MiB")
     cluster.close()
 
