@@ -423,7 +423,8 @@ static int write_finding_text(const struct ctl *ctl, const struct finding *findi
 }
 
 /* Prints the finding as JSON. `document`, the text of the certificate, is included if its signatures are valid. */
-static int write_finding_json(const struct ctl *ctl, const struct finding *finding, struct bytes document)
+static int write_finding_json(const struct ctl *ctl, const struct finding *finding, struct bytes document,
+                              const json_t *leftovers)
 {
     struct buf json = BUF_INIT;
     buf_put_u8(&json, '{');
@@ -436,6 +437,10 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
         jwrite_member_text(&json, "detail", finding->why.text);
     jwrite_member_bool(&json, "keys_checked", finding->verdict == VERDICT_VALID && ctl->flags.keys != NULL);
     jwrite_member_bool(&json, "names_checked", finding->matched_names != NULL);
+    if (leftovers != NULL) {
+        jwrite_key(&json, "named_channels");
+        jtree_append(&json, leftovers);
+    }
 
     struct arena arena;
     arena_init(&arena);
@@ -465,7 +470,8 @@ int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
     return CTL_OK;
 }
 
-int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster)
+int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster,
+                           const json_t *leftovers)
 {
     struct buf document = BUF_INIT;
     struct why why = {.text = ""};
@@ -485,8 +491,8 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
         check_keys(ctl, keys, is_from_cluster, &finding);
 
     if (code == CTL_OK)
-        code =
-            ctl->is_json ? write_finding_json(ctl, &finding, buf_bytes(&document)) : write_finding_text(ctl, &finding);
+        code = ctl->is_json ? write_finding_json(ctl, &finding, buf_bytes(&document), leftovers)
+                            : write_finding_text(ctl, &finding);
     arena_done(&arena);
     buf_done(&document);
     return code == CTL_OK ? (int)verdicts[finding.verdict].code : code;
@@ -498,7 +504,8 @@ int ctl_run_certificate_verify(struct ctl *ctl)
     struct buf keys = BUF_INIT;
     int code = ctl_read_keys(ctl, &keys);
     if (code == CTL_OK)
-        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), /* is_from_cluster */ false);
+        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), /* is_from_cluster */ false,
+                                      /* leftovers */ NULL);
     buf_done(&keys);
     return code;
 }

@@ -23,6 +23,7 @@
 #include "ctl/common/jobs.h"
 #include "ctl/common/plain.h"
 #include "ctl/common/show.h"
+#include "ctl/deletes/leftovers.h"
 #include "ctl/deletes/summary.h"
 #include "sys/clock.h"
 #include "sys/file.h"
@@ -486,8 +487,12 @@ int ctl_run_erase(struct ctl *ctl)
         if (code == CTL_OK) {
             ctl_notice("keep %s and %s" CTL_SALT_SUFFIX ": only the salt shows whom the certificate is for", file,
                        file);
+            json_t *leftovers = ctl->flags.is_forgetting ? leftovers_find(ctl, selector) : NULL;
             /* A certificate that has just come from the cluster is trusted even without --keys. */
-            code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), /* is_from_cluster */ true);
+            code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), /* is_from_cluster */ true, leftovers);
+            if (!ctl->is_json)
+                leftovers_show(leftovers);
+            json_decref(leftovers);
         }
         if (code == CTL_OK)
             warn_of_newer_messages(ctl, selector);

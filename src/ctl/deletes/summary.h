@@ -28,7 +28,8 @@ int ctl_read_salt(const char *path, struct buf *salt);
 int ctl_read_keys(const struct ctl *ctl, struct buf *keys);
 /* Checks the certificate in a file as `certificate verify` does, and prints the result. `keys` comes from
  * ctl_read_keys. is_from_cluster means that the certificate was just received from the cluster, and so is trusted
- * without --keys. */
-int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster);
+ * without --keys. `leftovers` (leftovers.h) is added to JSON output, unless it is NULL. */
+int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster,
+                           const json_t *leftovers);
 
 #endif

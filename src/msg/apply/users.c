@@ -440,32 +440,6 @@ enum err user_rows_read(struct job_source source, const struct selection *select
     return err == OK ? OK : why_set(why, err, "cannot read the channels of a user in slot %u", source.slot);
 }
 
-static bool is_word_byte(uint8_t byte)
-{
-    return (byte >= '0' && byte <= '9') || (byte >= 'A' && byte <= 'Z') || (byte >= 'a' && byte <= 'z') || byte >= 0x80;
-}
-
-/* Whether an id has a name as a whole word: "dm-ann-bob" has "ann", and "channel" does not. */
-static bool is_named_after(struct bytes id, struct bytes name)
-{
-    for (size_t start = 0, end = name.len; end <= id.len; start++, end++) {
-        bool begins_word = start == 0 || !is_word_byte(id.data[start - 1]);
-        bool ends_word = end == id.len || !is_word_byte(id.data[end]);
-        if (begins_word && ends_word && bytes_is_equal(bytes_of(id.data + start, name.len), name))
-            return true;
-    }
-    return false;
-}
-
-/* Writes a row as if its user had written after the job. Like a missing row, such a row does not tell an undo that the
- * job has spared its user. */
-static void renew_row(struct msg *msg, struct slot *slot, const struct user_row *old, uint64_t index)
-{
-    const struct row_user_channel row = {.log_index = index, .first_seq = old->row.first_seq};
-    slot_digest_add(slot, row_user_channel_hash(slot->id, old->channel, old->from_uid, &row));
-    store_put_user_channel(msg->batch, slot->id, old->from_uid, old->channel, &row);
-}
-
 void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *entry, const struct user_rows *rows,
                       uint64_t begin_index)
 {
@@ -476,10 +450,6 @@ void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *en
             continue;
 
         slot_digest_sub(slot, row_user_channel_hash(slot->id, one->channel, one->from_uid, &one->row));
-        if (is_named_after(one->channel.id, one->from_uid)) {
-            renew_row(msg, slot, one, entry->index);
-            continue;
-        }
         store_remove_user_channel(msg->batch, slot->id, one->from_uid, one->channel);
         has_removed = true;
     }

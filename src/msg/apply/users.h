@@ -51,8 +51,7 @@ struct user_rows {
  * (all zero: at the first row), and examines at most WORK_JOB_USER_ROWS. */
 MUST_USE enum err user_rows_read(struct job_source source, const struct selection *selection,
                                  const struct user_row *after, struct user_rows *ret, struct why *why);
-/* Removes those of a finished job's rows that were last written before begin_index, the log index of its BEGIN. The row
- * of a channel that is named after its user stays, so that a later job can find that channel and forget it. */
+/* Removes those of a finished job's rows that were last written before begin_index, the log index of its BEGIN. */
 void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *entry, const struct user_rows *rows,
                       uint64_t begin_index);
 

@@ -29,6 +29,7 @@ MODULES = [
     "test_edits",
     "test_import",
     "test_lists",
+    "test_leftovers",
     "test_reply_sizes",
     "test_damaged_job",
     "test_members",

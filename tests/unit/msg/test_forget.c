@@ -293,42 +293,11 @@ START_TEST(a_late_command_does_not_leave_the_name_in_the_files)
 }
 END_TEST
 
-START_TEST(a_second_job_finds_the_channel_that_is_named_after_its_user)
-{
-    struct rig rig = {0};
-    rig_open_memory(&rig);
-    uint32_t slot = rig_slot(channel_of(name));
-    (void)rig_append(&rig, name, message_from("text", "ann", NULL));
-    (void)rig_append(&rig, name, message_from("text", "an", NULL));
-    struct command job = {COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_BEGIN, bytes_of_string("first"),
-                                                             .selection.from_uid = bytes_of_string("an\nann")}};
-    msg_result_free(rig_apply(&rig, slot, &job));
-    (void)rig_delete(&rig, name, 1, 2);
-    job.delete_job = (struct command_delete_job){DELETE_JOB_END, .job = job.delete_job.job};
-    msg_result_free(rig_apply(&rig, slot, &job));
-    (void)rig_check(&rig, slot);
-
-    /* An undo would take an older row for proof that the job has not selected Ann. */
-    struct row_user_channel row;
-    ck_assert_int_eq(store_get_user_channel(rig.store, NULL, slot, bytes_of_string("ann"), channel_of(name), &row), OK);
-    ck_assert_uint_eq(row.log_index, rig.index[slot]);
-
-    struct msg_forgets found;
-    struct msg_forgets_query query = {
-        .slot = slot, .selection.from_uid = bytes_of_string("ann"), .below_index = UINT64_MAX};
-    ck_assert_ok(msg_plan_forgets(rig.msg, &query, &rig.arena, &found, why));
-    ck_assert(found.count == 1 && found.commands[0].users_count == 1); /* the row of "an" is gone */
-    ck_assert(apply(&rig, found.commands) && !has_name(&rig));
-    rig_close(&rig);
-}
-END_TEST
-
 Suite *suite_forget(void)
 {
     return UNIT_SUITE("forget", 120, a_large_channel_is_forgotten_in_steps, a_send_after_the_plan_keeps_the_channel,
                       no_delta_reaches_back_before_a_forget, a_later_delete_seals_the_name_once,
                       one_plan_has_many_channels, a_name_has_one_row_under_the_first_key_of_its_slot,
                       forgotten_names_change_nothing_for_other_names,
-                      a_late_command_does_not_leave_the_name_in_the_files,
-                      a_second_job_finds_the_channel_that_is_named_after_its_user);
+                      a_late_command_does_not_leave_the_name_in_the_files);
 }
