@@ -44,7 +44,8 @@ tags:
     members or delivery. The token is in `Authorization`, and it alone decides which channels a request may use.
     What Lethe does not imitate gets 400. A conversation of two persons (channel type 1) is stored as uid1@uid2, with
     the uid that has the larger CRC-32 first, or the greater uid if both are equal. These uids must not contain `@`.
-    A read or a delete without `login_uid` names the conversation by that stored id.
+    A read or a delete without `login_uid` names the conversation by that stored id. The other order gets 400, and so
+    does a `login_uid` that is empty or null.
 paths:
   /livez:
     get:
@@ -2826,6 +2827,11 @@ paths:
                         format: int64
                       client_msg_no:
                         type: string
+                      is_deleted:
+                        type: boolean
+                        description: >-
+                          Present and true if the message with this `client_msg_no` has been deleted. Nothing was
+                          stored, and the payloads were not compared.
                     required:
                     - message_id
                     - message_idstr

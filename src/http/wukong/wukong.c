@@ -116,11 +116,26 @@ static bool has_at_sign(struct bytes text)
     return text.len > 0 && memchr(text.data, '@', text.len) != NULL;
 }
 
+/* Checks that id is "uid1@uid2" as conversation_id builds it. Any other id would silently match no conversation. */
+static enum err check_stored_id(struct bytes id, struct why *why)
+{
+    const uint8_t *at = memchr(id.data, '@', id.len);
+    if (at == NULL)
+        return why_set(why, ERR_BAD_PARAMETER, "'login_uid' is needed for 'channel_type' 1");
+
+    struct bytes first = bytes_of(id.data, (size_t)(at - id.data)), second = bytes_of(at + 1, id.len - first.len - 1);
+    if (first.len == 0 || second.len == 0 || has_at_sign(second))
+        return why_set(why, ERR_BAD_CHANNEL, "without 'login_uid', 'channel_id' must be two uids with one '@' between");
+    if (!goes_first(first, second))
+        return why_set(why, ERR_BAD_CHANNEL, "this conversation is stored with its two uids in the other order");
+    return OK;
+}
+
 /* Replaces *id, the client's name for a conversation of two persons, by the stored one. */
 static enum err find_conversation(struct bytes uid, struct bytes *id, struct arena *arena, struct why *why)
 {
     if (uid.len == 0)
-        return has_at_sign(*id) ? OK : why_set(why, ERR_BAD_PARAMETER, "'login_uid' is needed for 'channel_type' 1");
+        return check_stored_id(*id, why);
 
     /* "a@b" and "c" would share their conversation with "a" and "b@c". */
     if (has_at_sign(uid) || has_at_sign(*id))
@@ -130,9 +145,14 @@ static enum err find_conversation(struct bytes uid, struct bytes *id, struct are
 }
 
 /* Sets req->channel and req->slot from WuKongIM's name of a channel, and checks the caller's access. uid is the user
- * for whom the client acts; it may be empty. */
-static enum err set_channel(struct request *req, uint64_t type, struct bytes uid, struct bytes id, struct why *why)
+ * for whom the client acts; it may be empty. has_login: the request has a login_uid, even if empty or null. */
+static enum err set_channel(struct request *req, uint64_t type, struct bytes uid, bool has_login, struct bytes id,
+                            struct why *why)
 {
+    /* Otherwise an application's unset variable would let its user name the conversation of any two others. */
+    if (type == WUKONG_PERSON && has_login && uid.len == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'login_uid' must not be empty or null for 'channel_type' 1");
+
     req->channel = (struct channel){(uint8_t)type, id};
     enum err err = OK;
     if (type == WUKONG_PERSON && id.len > 0)
@@ -156,7 +176,7 @@ enum err wukong_read_body_channel(struct request *req, const struct jvalue *obje
     enum err err = json_fields_number(object, "channel_type", 0, UINT8_MAX, &type, /* ret_has */ NULL, why);
     if (err == OK)
         err = json_fields_string(object, "channel_id", CHANNEL_ID_MAX_BYTES, &id, why);
-    return err == OK ? set_channel(req, type, uid, id, why) : err;
+    return err == OK ? set_channel(req, type, uid, jvalue_find(object, "login_uid") != NULL, id, why) : err;
 }
 
 enum err wukong_read_query_channel(struct request *req, struct why *why)
@@ -171,7 +191,7 @@ enum err wukong_read_query_channel(struct request *req, struct why *why)
         err = query_text(&req->query, "channel_id", CHANNEL_ID_MAX_BYTES, &id, why);
     if (err == OK)
         err = query_text(&req->query, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, &uid, why);
-    return err == OK ? set_channel(req, type, uid, id, why) : err;
+    return err == OK ? set_channel(req, type, uid, query_has(&req->query, "login_uid"), id, why) : err;
 }
 
 /* ---- messages ----------------------------------------------------------------------------------- */

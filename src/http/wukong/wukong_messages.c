@@ -134,6 +134,8 @@ static void reply_after_send(struct request *req)
         jwrite_member_digits(out, "message_idstr", append->message_id);
         jwrite_member_u64(out, "message_seq", append->seq);
         wukong_write_client_msg_no(out, message, append->message_id);
+        if (append->deleted)
+            jwrite_member_bool(out, "is_deleted", true);
         buf_append_string(out, "}}");
         reply_send(req, 200, MEDIA_JSON);
     }

@@ -144,7 +144,7 @@ def test_person_channels(daemon):
         ("bob", "alice"),
         ("", f"{first}@{second}"),
     ]:
-        page = sync(client, login_uid=login, channel_id=peer, channel_type=1)
+        page = sync(client, channel_id=peer, channel_type=1, **({"login_uid": login} if login else {}))
         # Each message has the receiver as its channel.
         equal(
             [(m["from_uid"], m["channel_id"]) for m in page["messages"]],
@@ -275,6 +275,32 @@ def test_no_conversation_is_mistaken_for_another(daemon):
 
     # One person is no conversation. A 200 would claim that its messages are deleted.
     check("'login_uid'" in refused(client, "/messages/deleteRange", {"channel_type": 1, "channel_id": "ann", **seqs}))
+
+
+def test_only_the_stored_id_needs_no_login(daemon):
+    client = Client(daemon)
+    first, second = sorted(["ida", "joe"], key=lambda uid: zlib.crc32(uid.encode()), reverse=True)
+    stored = f"{first}@{second}"
+    client.fill((1, stored), 1)
+    names = [{"channel_id": stored, "login_uid": unset} for unset in ("", None)]
+    names += [{"channel_id": wrong} for wrong in (f"{second}@{first}", "ida@", "@joe", stored + "@x")]
+    for name in names:
+        refused(client, "/channel/messagesync", {"channel_type": 1, **name})
+        refused(client, "/messages/deleteRange", {"channel_type": 1, "start_msg_seq": 1, "end_msg_seq": 1, **name})
+        query = "&".join(f"{key}={value or ''}" for key, value in name.items())
+        client.get(f"/channel/max_message_seq?channel_type=1&{query}", expect=400)
+    equal(len(sync(client, channel_type=1, channel_id=stored)["messages"]), 1)
+
+
+def test_a_retry_says_that_its_message_is_deleted(daemon):
+    client, room = Client(daemon), {"channel_id": "wk-retry", "channel_type": 2}
+    body = {**room, "client_msg_no": "1", "payload": b64("first")}
+    sent = client.post("/message/send", body, expect=200).json["data"]
+    client.delete(path_of((2, "wk-retry")) + "/messages/1", expect=200)
+    for text in "first", "other":
+        again = client.post("/message/send", {**body, "payload": b64(text)}, expect=200).json["data"]
+        equal(again, {**sent, "is_deleted": True})
+    equal(sync(client, **room)["messages"], [])
 
 
 def test_notices(daemon):
