@@ -160,7 +160,7 @@ def chat(prosody, name, text):
         user.send(BOB, text)
 
 
-def test_an_import_into_new_channels_needs_both_storages_again(site):
+def test_an_import_is_neither_counted_nor_repeated_for_new_channels(site):
     prosody = site.prosody(SQL_FILE)
     write_sql_archive(prosody, [("newer", int(time.time()) - 60)])
     write_archive(prosody, HOST, "archive/ann", BOB, ages=[7200])
@@ -169,7 +169,7 @@ def test_an_import_into_new_channels_needs_both_storages_again(site):
     prosody.configure(site.options(prosody) + SQL_FILE + f'lethe_channels = "7/xmpp/{prosody.folder.name}/new/"')
     code, output = copy(prosody, "import", "internal")
     check(code == 1 and "that 'sql' has in the store 'archive'" in output, output)
-    prosody.ctl("mod_storage_lethe", "import", "sql")
+    check_refused(prosody, "sql", "is already imported, into 7/xmpp/")
 
 
 def test_an_import_finds_an_sql_database_that_no_option_names(site):
@@ -248,6 +248,7 @@ def test_no_import_into_new_channels_brings_back_a_deleted_account(site):
 
     # The README names this way for an administrator who accepts that.
     (prosody.data / "lethe-import-closed").unlink()
+    forget_the_end(prosody)
     prosody.ctl("mod_storage_lethe", "import", "internal")
 
 

@@ -41,14 +41,19 @@ end
 
 function Import:begin()
     refuse_if_closed()
+    local is_complete = true
     for _, host in ipairs(self.hosts) do
         for _, store in ipairs(host.stores) do
-            if not Stores.is_imported(host.others, store, self.from) then
-                return
+            local is_here, channels = Stores.is_imported(host.others, store, self.from)
+            if channels and not is_here then
+                Cluster.fail("refused", ("%s is already imported, into %s"):format(self.source_name, channels))
             end
+            is_complete = is_complete and is_here
         end
     end
-    Cluster.fail("refused", self.source_name .. " is already imported")
+    if is_complete then
+        Cluster.fail("refused", self.source_name .. " is already imported")
+    end
 end
 
 ---- Authors -----------------------------------------------------------------------------------------------------------

@@ -68,20 +68,22 @@ function Stores.open_others(host, settings)
     return others
 end
 
--- An import counts only for the channels that it has filled, so it must be repeated if lethe_channels changes.
-local function name_of_import(others, driver, store)
-    return ("%s/%s to %d/%s"):format(driver, store, others.settings.channel_type, others.settings.prefix)
+local function channels_of(others)
+    return ("%d/%s"):format(others.settings.channel_type, others.settings.prefix)
 end
 
 -- is_imported: whether Lethe has got all that a storage module has in a store.
 function Stores.note_import(others, store, driver, is_imported)
     local imports = others.imports:get(nil) or {}
-    imports[name_of_import(others, driver, store)] = is_imported or nil
+    imports[driver .. "/" .. store] = is_imported and channels_of(others) or nil
     return others.imports:set(nil, imports)
 end
 
+-- Returns whether a store was imported into the present lethe_channels, the only ones that an erasure reaches. The
+-- second result is the lethe_channels of its import, or nil if there was none.
 function Stores.is_imported(others, store, driver)
-    return (others.imports:get(nil) or {})[name_of_import(others, driver, store)]
+    local channels = (others.imports:get(nil) or {})[driver .. "/" .. store]
+    return channels == channels_of(others), channels
 end
 
 function Stores.is_import_closed()
