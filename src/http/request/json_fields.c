@@ -104,7 +104,8 @@ enum err json_fields_text(const struct jvalue *object, const char *name, char *r
 
 enum err json_fields_bool(const struct jvalue *object, const char *name, bool *ret, struct why *why)
 {
-    const struct jvalue *value = json_fields_find(object, name);
+    /* A flag such as dry_run is never null: an unset variable must not turn it off. */
+    const struct jvalue *value = object == NULL ? NULL : jvalue_find(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_TRUE && value->kind != JVALUE_FALSE)

@@ -32,7 +32,7 @@ struct route {
     const char *members, *message_members;
     enum stats_operation operation; /* the same for all routes with one name */
     enum body_take takes;
-    bool takes_null; /* null members of the body count as absent, not as errors */
+    bool takes_null; /* null members of the body count as absent, except for booleans */
     bool takes_if_match, takes_idempotency_key;
     bool is_always_served; /* a health check: served even while the server stops or is overloaded */
     /* if the node's queue of commands is full, the request is refused before its body is read */

@@ -482,6 +482,9 @@ enum err request_read_body(struct request *req, struct why *why)
     enum body_form form;
     if (req->headers.content_type != NULL && media_type_of_body(req->headers.content_type, &form)) {
         req->body_form = form;
+        bool has_length = req->headers.has_content_length || req->headers.has_transfer_encoding;
+        if (form == BODY_IS_RAW && takes_form(req->route, form) && !has_length)
+            return why_set(why, ERR_BAD_REQUEST, "the body is missing: for an empty payload, send 'Content-Length: 0'");
         if (form != BODY_IS_JSON && takes_form(req->route, form))
             return OK;
         if (form != BODY_IS_JSON)

@@ -10,7 +10,7 @@ import urllib.parse
 from tests.lib import PATIENCE, Daemon, check, equal, wait_until
 
 from .contract import concrete
-from .lib import Client, path_of, seqs
+from .lib import Client, path_of, raw, seqs
 from .test_contract import contract_of
 
 CHANNEL = "/v1/channels/{channel_type}/{channel_id}"
@@ -98,6 +98,26 @@ def test_a_repeated_delete_spares_a_new_channel_of_the_same_name(daemon):
     client.fill(channel, 3)
     client.delete(target)
     equal(len(seqs(client.page(channel))), 3)
+
+
+def test_a_dry_run_of_null_sets_no_limit(daemon):
+    client, path = Client(daemon), path_of((84, "null")) + "/retention"
+    check("'dry_run'" in client.ask("PUT", path, {"max_messages": 1, "dry_run": None}, expect=400).json["detail"])
+    equal(client.get(path, expect=200).json["max_messages"], None)
+    client.ask("PUT", path, {"max_messages": 1, "max_age": None, "max_bytes": None}, expect=200)
+
+
+def test_a_missing_body_is_no_empty_payload(daemon):
+    client, channel = Client(daemon), (84, "bodiless")
+    client.fill(channel, 1)
+    for method, rest in ("PUT", "/messages/1?expected_version=1"), ("POST", "/messages"):
+        head = f"{method} {path_of(channel)}{rest} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"
+        head += "Content-Type: application/octet-stream\r\n"
+        before = state_of(client, channel)
+        status, reply = raw(daemon, f"{head}\r\n".encode())
+        check(status == 400 and b"'Content-Length: 0'" in reply, reply)
+        equal(state_of(client, channel), before)
+        check(raw(daemon, f"{head}Content-Length: 0\r\n\r\n".encode())[0] in (200, 201))
 
 
 def bytes_of(method, target, body):
