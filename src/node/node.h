@@ -270,6 +270,9 @@ struct node_call {
     /* for logs (base/origin.h); borrowed until on_done; NULL: none */
     const char *request_id, *trace_id;
     void (*on_done)(struct node_call *call, void *arg); /* called once, on the loop; must not block */
+    /* Optional. Asked on the loop whenever the call starts or starts again, and so has had no effect; must not block.
+     * true ends the call with ERR_BAD_REQUEST. */
+    bool (*is_abandoned)(void *arg);
     void *arg;
     union {
         struct {
@@ -442,9 +445,7 @@ struct node_cluster {
     bool is_stalled;     /* the loop has not run, or a disk job has not ended, for several seconds */
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
     struct node_readiness readiness;
-    /* serving: every slot has a leader, and this node has applied its log, is accepted by the cluster, and is
-     * neither stalled, nor halted in all slots, nor draining */
-    bool serving, draining;
+    bool draining;
     /* Why the cluster does not accept this node, which then refuses all requests: ERR_REMOVED,
      * ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY or ERR_REPLACED. ERR_STARTING: not known yet. OK: it accepts the node */
     enum err rejection;

@@ -724,12 +724,6 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
 
     count_slots(node, now_ms, ret);
     mutex_unlock(&node->view_lock);
-
-    /* Halted slots keep the node from serving only if all slots are halted. */
-    bool are_all_led = ret->slots_with_leader == ret->slots_total;
-    bool is_store_ready = ret->slots_replaying == 0 && ret->slots_halted < ret->slots_total && !ret->is_stalled;
-    bool is_accepted = ret->rejection == OK && ret->notice[0] == 0;
-    ret->serving = are_all_led && is_store_ready && is_accepted && !ret->draining;
 }
 
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret)

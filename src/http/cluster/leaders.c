@@ -82,6 +82,7 @@ static void on_batch_done(struct request *req)
         /* This batch is the last calls_count of the moves started so far. */
         uint32_t move_index = balance->started_count - req->calls_count + i;
         balance->results[move_index] = (struct result){req->calls[i].err, req->calls[i].why};
+        req->is_partly_applied |= req->calls[i].err == OK;
 
         /* The plan's numbers of leaders per node assume that all moves succeed. Correct them for the reply. */
         if (req->calls[i].err != OK)

@@ -100,6 +100,7 @@ static void on_batch_done(struct request *req)
         assert(call->admin != NULL);
         operation->write_result(&req->out, call->slot, call->admin);
         free(call->admin);
+        req->is_partly_applied = true;
     }
 
     if (operation->next_slot == operation->end_slot)

@@ -120,7 +120,8 @@ struct request {
     void *state, *stream_state;        /* defined by the handler, in arena; stream_state is set by request_stream */
     request_handler *on_end;           /* frees what `state` owns, however the request ends; NULL: nothing */
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
-    /* A write of several commands has taken effect in part. Each later refusal is sent as ERR_OUTCOME_UNKNOWN. */
+    /* A write of several commands has taken effect in part. Each later refusal is sent as ERR_OUTCOME_UNKNOWN, and
+     * later calls start even if the client has hung up. */
     bool is_partly_applied;
     char job[NODE_JOB_ID_BYTES]; /* the job that the request began, for the audit log; or "" */
     const char *audit_fields;    /* in arena; more " key=value" for the audit log; NULL: none */

@@ -82,6 +82,17 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
         stats_observe(&stats->latencies[req->route->operation], now_us - req->started_us);
 }
 
+/* Returns whether the library has closed the connection of a waiting change that has certainly had no effect. No handler
+ * runs then, so none replies with the refusal. */
+static bool is_dropped_change(const struct exchange *ex)
+{
+    const struct request *req = &ex->req;
+    if (ex->stage != REQUEST_WAITING || req->calls_count == 0 || req->is_reader ||
+        strcmp(req->route->method, "GET") == 0)
+        return false;
+    return !ex->has_written || ex->abandoned_calls == req->calls_count;
+}
+
 void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_context,
                      enum MHD_RequestTerminationCode how)
 {
@@ -99,6 +110,11 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     if (ex->stage == REQUEST_WAITING || ex->stream_more != NULL)
         for (uint32_t i = 0; i < ex->req.calls_count; i++)
             node_call_free_result(&ex->req.calls[i]);
+
+    if (is_dropped_change(ex)) {
+        ex->req.err = ERR_BAD_REQUEST;
+        ex->req.status = reply_status_of(ex->req.err);
+    }
 
     const char *remote = connection_of(ex)->remote;
     uint64_t now_us = clock_mono_us();

@@ -44,37 +44,27 @@ static bool may_write(const struct request *req, const struct node_call *call)
     return strcmp(req->route->method, "GET") != 0;
 }
 
-/* Returns whether the request is about to begin a change, although its client has hung up. The client may have repeated
- * the request at another node and gone on, so that this attempt would destroy what came later. A late send destroys
- * nothing, and is not checked. */
-static bool is_abandoned_change(struct exchange *ex)
+/* Returns whether the call must not start after its client has hung up. The client may have repeated the request at
+ * another node and gone on, so that this attempt would destroy what came later. A late send destroys nothing. */
+static bool needs_client(const struct request *req, const struct node_call *call)
 {
-    const struct request *req = &ex->req;
-    if ((req->route->access & ROLE_WRITE) != 0 || ex->has_written)
-        return false;
-
-    for (uint32_t i = 0; i < req->calls_count; i++)
-        if (may_write(req, &req->calls[i]))
-            return connection_is_abandoned(connection_of(ex));
-    return false;
+    return (req->route->access & ROLE_WRITE) == 0 && !req->is_partly_applied && may_write(req, call);
 }
 
-/* Drops the calls that the request has prepared. The refusal takes the place of its next handler. */
-static void refuse_abandoned(struct request *req)
+/* Callback of the node, on its loop. The connection is suspended, so its socket stays open. */
+static bool is_call_abandoned(void *arg)
 {
-    for (uint32_t i = 0; i < req->calls_count; i++)
-        blob_unref(req->calls[i].command);
-    req->calls_count = 0;
-    req->job[0] = '\0';
-    req->refusal = why_set(&req->refusal_why, ERR_BAD_REQUEST,
-                           "nothing was changed, because the client has closed its side of the connection");
+    struct exchange *ex;
+    CAST_OBJ(ex, arg, EXCHANGE_MAGIC);
+    bool is_abandoned = connection_is_abandoned(connection_of(ex));
+    ex->abandoned_calls += is_abandoned;
+    return is_abandoned;
 }
 
 /* Starts all calls of a request. The request returns to its loop when the last one has ended. */
 static void start_calls(struct exchange *ex)
 {
-    if (is_abandoned_change(ex))
-        refuse_abandoned(&ex->req);
+    ex->abandoned_calls = 0;
 
     /* Once a write may have begun, an error reply must no longer claim that nothing was done. */
     for (uint32_t i = 0; i < ex->req.calls_count; i++)
@@ -88,6 +78,7 @@ static void start_calls(struct exchange *ex)
     for (uint32_t i = 0; i < ex->req.calls_count; i++) {
         struct node_call *call = &ex->req.calls[i];
         call->on_done = on_call_done;
+        call->is_abandoned = needs_client(&ex->req, call) ? is_call_abandoned : NULL;
         call->arg = ex;
         enum err err = node_call_start(ex->req.http->node, call, &call->why);
 

@@ -45,7 +45,9 @@ void calls_get_queue(const struct node *node, struct node_metrics *ret);
 /* Starts a new call: begins to track its deadline, and runs the handler for its kind (route_dispatch). Refuses the call
  * if the node is stopping or the deadline has passed. call must live until on_done. */
 void route_call(struct node *node, struct node_call *call);
-/* Runs the handler for the kind of the call. The call must be open, and must have had no effect yet. */
+/* Ends the call and returns true if its caller has given up. The call must be open, and must have had no effect yet. */
+bool route_end_if_abandoned(struct node *node, struct node_call *call);
+/* Calls route_end_if_abandoned, and otherwise runs the handler for the kind of the call. */
 void route_dispatch(struct group *group, struct node_call *call);
 /* Routes a call that only the slot's leader can carry out. Returns false if this node leads: the caller continues.
  * Returns true if the call was forwarded, waits for the next leader, or was refused. */

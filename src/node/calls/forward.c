@@ -175,6 +175,8 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     /* A refused call was certainly not applied. If the refusal names another leader, send the call there. */
     bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
     if (is_for_leader && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {
+        if (route_end_if_abandoned(node, call))
+            return;
         forward_stop_waiting(node, call);
         list_remove(&call->priv.link); /* from the list of forwarded calls */
         if (forward_call(node_group(node, call->slot), call, response->leader))

@@ -336,7 +336,16 @@ void route_call(struct node *node, struct node_call *call)
     route_dispatch(group, call);
 }
 
+bool route_end_if_abandoned(struct node *node, struct node_call *call)
+{
+    if (call->is_abandoned == NULL || !call->is_abandoned(call->arg))
+        return false;
+    waiter_finish(node, call, ERR_BAD_REQUEST, "not begun, because the client has closed its side of the connection");
+    return true;
+}
+
 void route_dispatch(struct group *group, struct node_call *call)
 {
-    group->node->calls->table[call->kind](group, call);
+    if (!route_end_if_abandoned(group->node, call))
+        group->node->calls->table[call->kind](group, call);
 }

@@ -166,6 +166,10 @@ def test_an_abandoned_request_changes_nothing():
         for link in links:
             link.recv(1)  # returns when the node is done with the request
         equal(state(), before)
+        refusal = "status=400 result=bad_request"
+        wait_until(
+            lambda: daemon.log_text().count(refusal) == len(requests), PATIENCE, "the audit log has the refusals"
+        )
 
         for request in requests:  # they work for a client that waits
             check(client.ask(*request).status in (200, 202), request)

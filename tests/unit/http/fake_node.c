@@ -479,7 +479,7 @@ static void run_loop(void *arg)
 enum err node_call_start(struct node *node, struct node_call *call, struct why *why)
 {
     mutex_lock(&node->lock);
-    enum err err = node->refuses;
+    enum err err = call->is_abandoned != NULL && call->is_abandoned(call->arg) ? ERR_BAD_REQUEST : node->refuses;
     if (err == OK) {
         list_init(&call->priv.link);
         list_append(&node->calls, &call->priv.link);

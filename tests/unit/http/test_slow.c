@@ -622,6 +622,34 @@ START_TEST(an_abandoned_delete_does_not_begin)
 }
 END_TEST
 
+/* Another request has changed the rules first. The client hangs up while they are read again. */
+START_TEST(an_abandoned_rule_is_not_proposed_again)
+{
+    static const char request[] = "PUT /v1/retention/r HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+                                  "Content-Length: 29\r\n\r\n{\"all\":true,\"max_messages\":1}";
+    struct client client;
+    struct node_call *proposal;
+    start(30000, 100);
+    fake_node_stall_command();
+    client_open(&client, http_address(http));
+    client_send(&client, request, sizeof(request) - 1);
+    while ((proposal = fake_node_stalled()) == NULL)
+        usleep(1000);
+    proposal->result->has_set_rules = false;
+    fake_node_hold(node, true);
+    fake_node_end_call(proposal);
+    wait_for_held(1);
+
+    ck_assert_int_eq(shutdown(client.fd, SHUT_WR), 0);
+    fake_node_hold(node, false);
+
+    ck_assert_int_ge(recv(client.fd, &(char){0}, 1, 0), 0);
+    ck_assert_uint_eq(fake_node_commands(node), 1);
+    client_close(&client);
+    stop();
+}
+END_TEST
+
 enum { CONNECTIONS_MAX = 1024, ROUNDS = 4 };
 
 /* All connections have a request in progress at the same time, several times. */
@@ -705,5 +733,6 @@ Suite *suite_slow(void)
                       pending_deletes_of_one_node_do_not_hide_those_of_another,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, client_leaves_long_work,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, an_abandoned_delete_does_not_begin,
-                      slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512, busy_1024);
+                      an_abandoned_rule_is_not_proposed_again, slow_reads_of_the_server_do_not_end_an_export, busy_128,
+                      busy_256, busy_512, busy_1024);
 }

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "node/report.h"
+
 struct channel test_channel(const char *id)
 {
     return (struct channel){.type = 2, .id = bytes_of_string(id)};
@@ -217,6 +219,16 @@ bool test_alarm(struct world *world, node_id id, enum node_alarm_kind kind, stru
         }
     }
     return false;
+}
+
+bool test_is_ready(const struct node_cluster *cluster)
+{
+    struct node_ready_result checks[NODE_READY_CHECKS];
+    node_check_ready(cluster, checks);
+    for (size_t i = 0; i < NODE_READY_CHECKS; i++)
+        if (checks[i].err != OK)
+            return false;
+    return true;
 }
 
 bool test_is_safe_to_stop(struct world *world, node_id id)

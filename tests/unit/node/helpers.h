@@ -57,6 +57,8 @@ uint64_t test_send(struct world *world, node_id id, const char *payload);
 void test_wait(struct world *world, struct test_call *call, uint64_t ms);
 /* Returns whether this alarm is active. *ret receives it. */
 bool test_alarm(struct world *world, node_id id, enum node_alarm_kind kind, struct node_alarm *ret);
+/* The node passes all checks of /readyz. */
+bool test_is_ready(const struct node_cluster *cluster);
 /* No leader of a slot needs node `id`. */
 bool test_is_safe_to_stop(struct world *world, node_id id);
 /* Reads the node's own store. */

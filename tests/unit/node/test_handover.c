@@ -8,6 +8,7 @@
 #include "node/limits.h"
 #include "node/state/node_state.h"
 #include "store/engine.h"
+#include "wire/call.h"
 
 Suite *suite_handover(void);
 
@@ -64,6 +65,72 @@ START_TEST(calls_succeed_during_a_transfer)
     world_run(world, 500);
     ck_assert_uint_eq(test_count(world, leader), 1 + 6 * 3);
     world_free(world);
+}
+END_TEST
+
+static bool has_client_left;
+
+static bool is_abandoned(void *arg)
+{
+    (void)arg;
+    return has_client_left;
+}
+
+/* Starts a delete of the first message, for a client that is still there. */
+static void start_delete(struct world *world, node_id id, struct test_call *call)
+{
+    has_client_left = false;
+    *call = (struct test_call){
+        .call = {.kind = NODE_CALL_COMMAND, .command = test_delete("c", 1, 1), .is_abandoned = is_abandoned}};
+    ck_assert_int_eq(test_call_start(world, id, call, 5000), OK);
+    machine_turn(&world->machines[id]);
+    ck_assert(!call->is_done);
+}
+
+static void expect_deleted_unless_abandoned(struct world *world, struct test_call *call)
+{
+    test_wait(world, call, 2000);
+    ck_assert_int_eq(call->call.err, has_client_left ? ERR_BAD_REQUEST : OK);
+    test_call_done(call);
+    world_run(world, 500);
+    ck_assert_uint_eq(test_count(world, world_leader(world, 0)), has_client_left ? 1 : 0);
+}
+
+/* The delete waits at a leader that is handing over. */
+START_TEST(an_abandoned_call_does_not_start_again)
+{
+    for (int leaves = 0; leaves <= 1; leaves++) {
+        struct world *world = world_of(1, 1, false);
+        node_id leader = elected(world);
+        struct test_call transfer, call;
+        ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, node_after(leader, 3), 5000), OK);
+        start_delete(world, leader, &call);
+
+        has_client_left = leaves;
+        expect_deleted_unless_abandoned(world, &call);
+        expect_ok(world, &transfer, 2000);
+        world_free(world);
+    }
+}
+END_TEST
+
+/* A follower has forwarded the delete to a node that refuses it, and names another leader. */
+START_TEST(an_abandoned_call_does_not_follow_a_refusal)
+{
+    for (int leaves = 0; leaves <= 1; leaves++) {
+        struct world *world = world_of(1, 1, false);
+        node_id leader = elected(world), follower = node_after(leader, 3);
+        struct test_call call;
+        start_delete(world, follower, &call);
+        world_drop_link(world, follower, leader);
+
+        has_client_left = leaves;
+        const struct call_response refusal = {
+            .id = call.call.priv.id, .err = ERR_NOT_LEADER, .leader = third_node(leader, follower)};
+        node_receive_response(world_node(world, follower), leader, &refusal);
+        expect_deleted_unless_abandoned(world, &call);
+        world_free(world);
+    }
 }
 END_TEST
 
@@ -593,11 +660,11 @@ START_TEST(every_node_counts_the_degraded_slots)
 }
 END_TEST
 
-static bool is_serving(struct world *world, node_id id)
+static bool has_all_leaders(struct world *world, node_id id)
 {
     static struct node_cluster cluster;
     node_get_cluster(world_node(world, id), &cluster);
-    return cluster.serving;
+    return cluster.slots_with_leader == cluster.slots_total;
 }
 
 static struct world *linked_world(uint32_t nodes, uint32_t slots, uint64_t disk_ms)
@@ -638,7 +705,7 @@ START_TEST(a_handover_is_no_outage)
             for (int step = 0; step < 800; step++) {
                 world_run(world, 5);
                 for (node_id id = 1; id <= nodes; id++) {
-                    ck_assert_msg(is_serving(world, id) && degraded(world, id) == 0,
+                    ck_assert_msg(has_all_leaders(world, id) && degraded(world, id) == 0,
                                   "node %llu of %u, round %u, after %d ms", LLU(id), nodes, round, step * 5);
                 }
             }
@@ -659,7 +726,7 @@ static node_id stop_in_handover(struct world *world, struct test_call *call)
         world_run(world, 5);
         ck_assert(node_get_slot(world_node(world, third), 0, &view));
     }
-    ck_assert(view.in_handover && view.leader == 0 && is_serving(world, third));
+    ck_assert(view.in_handover && view.leader == 0 && has_all_leaders(world, third));
     return third;
 }
 
@@ -672,7 +739,7 @@ START_TEST(a_majority_that_is_lost_in_a_handover_is_reported_at_once)
         world_crash(world, id, MEMDISK_KEEP_ALL);
         world_report_gone(world, id);
     }
-    ck_assert(!is_serving(world, third));
+    ck_assert(!has_all_leaders(world, third));
     test_call_done(&call);
     world_free(world);
 }
@@ -687,7 +754,7 @@ START_TEST(a_handover_that_does_not_end_is_an_outage)
         world->machines[id].is_disk_stalled = true;
     world->machines[third].is_disk_stalled = true;
     world_run(world, 5100);
-    ck_assert(!is_serving(world, third));
+    ck_assert(!has_all_leaders(world, third));
     test_call_done(&call);
     world_free(world);
 }
@@ -706,7 +773,7 @@ START_TEST(a_leader_that_dies_soon_after_a_handover_is_missed_at_once)
     world_run(world, 100);
     ck_assert_uint_eq(world_leader(world, 0), 0);
     node_id survivor = node_after(to, 3);
-    ck_assert(!is_serving(world, survivor));
+    ck_assert(!has_all_leaders(world, survivor));
     world_free(world);
 }
 END_TEST
@@ -717,6 +784,7 @@ Suite *suite_handover(void)
         "handover", 120, a_leader_whose_disk_hangs_hands_over, a_leader_whose_reads_are_slow_reports_it_and_leads_on,
         a_node_whose_reads_hang_is_no_successor, a_read_that_hangs_on_a_thread_of_the_server_is_noticed,
         the_answer_to_a_transfer_names_the_new_leader, every_node_counts_the_degraded_slots,
+        an_abandoned_call_does_not_start_again, an_abandoned_call_does_not_follow_a_refusal,
         calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
         a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
         a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,

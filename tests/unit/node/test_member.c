@@ -372,7 +372,7 @@ static void expect_notice(struct world *world, node_id id, const char *text)
 {
     struct node_cluster cluster;
     node_get_cluster(world_node(world, id), &cluster);
-    ck_assert_msg(strstr(cluster.notice, text) != NULL && !cluster.serving, "node %u: %s", (unsigned)id,
+    ck_assert_msg(strstr(cluster.notice, text) != NULL && !test_is_ready(&cluster), "node %u: %s", (unsigned)id,
                   cluster.notice);
 }
 
@@ -562,7 +562,7 @@ START_TEST(a_leaving_node_is_not_ready_while_another_member_has_its_name)
     wait_through(world);
     struct node_cluster cluster;
     node_get_cluster(world_node(world, 3), &cluster);
-    ck_assert(cluster.serving && !cluster.readiness.is_joining);
+    ck_assert(test_is_ready(&cluster) && !cluster.readiness.is_joining);
     world_free(world);
 }
 END_TEST

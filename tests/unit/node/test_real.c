@@ -126,7 +126,7 @@ static void wait_serving(struct node *node)
     for (int i = 0; i < 6000; i++) {
         struct node_cluster cluster;
         node_get_cluster(node, &cluster);
-        if (cluster.serving)
+        if (test_is_ready(&cluster))
             return;
         nap(10);
     }
@@ -476,7 +476,7 @@ START_TEST(an_empty_folder_under_an_old_id_is_refused)
     for (int i = 0; i < 20; i++) {
         struct node_cluster cluster;
         node_get_cluster(trio.nodes[2], &cluster);
-        ck_assert(!cluster.serving);
+        ck_assert(!test_is_ready(&cluster));
         nap(100);
     }
     trio_done(&trio);

@@ -18,7 +18,7 @@ START_TEST(a_single_node_leads_at_once)
     struct node_cluster cluster;
     node_get_cluster(world_node(world, 1), &cluster);
     ck_assert_uint_eq(cluster.slots_with_leader, 64);
-    ck_assert(cluster.serving);
+    ck_assert(test_is_ready(&cluster));
     ck_assert_uint_eq(cluster.peers_count, 1);
     ck_assert(cluster.peers[0].self);
     ck_assert_uint_eq(cluster.peers[0].leaders, 64);
@@ -281,7 +281,7 @@ START_TEST(a_node_is_not_ready_before_it_has_applied_its_log)
     world_crash(world, 1, 0);
     test_start(world, 1);
     world->machines[1].slow_ms = 150;
-    for (int ms = 0; !cluster.serving; ms += 10) {
+    for (int ms = 0; !test_is_ready(&cluster); ms += 10) {
         ck_assert_int_lt(ms, 5000);
         world_run(world, 10);
         node_get_cluster(world_node(world, 1), &cluster);

@@ -61,7 +61,7 @@ START_TEST(a_node_has_no_time_until_a_majority_agrees)
     test_start(world, 1);
     world_run(world, 30000);
     node_get_cluster(world_node(world, 1), &cluster);
-    ck_assert(!cluster.serving && strstr(cluster.notice, "clocks") != NULL);
+    ck_assert(!test_is_ready(&cluster) && strstr(cluster.notice, "clocks") != NULL);
     expect_alarm(world, 1, NODE_ALARM_CLOCK_UNCONFIRMED,
                  "writes are refused and nothing expires until the clocks of 2");
     expect_alarm(world, 2, NODE_ALARM_CLOCK_UNCONFIRMED, "2 can be reached: correct their clocks");

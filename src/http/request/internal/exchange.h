@@ -54,10 +54,11 @@ struct exchange {
     /* A call that may change data was started. The server must then not replace the reply by a 503, because the write
      * may have happened. */
     bool has_written;
-    bool is_exempt;                       /* the budget refuses nothing; see is_exempt_from_budget */
-    bool wants_token, has_bad_token;      /* for the header WWW-Authenticate */
-    unsigned tokens_version;              /* access->version when the token was checked */
-    struct remote_answer *remote_answers; /* in `answers`; those of other nodes */
+    uint32_t abandoned_calls;        /* how many of req.calls the node has refused because the client had hung up */
+    bool is_exempt;                  /* the budget refuses nothing; see is_exempt_from_budget */
+    bool wants_token, has_bad_token; /* for the header WWW-Authenticate */
+    unsigned tokens_version;         /* access->version when the token was checked */
+    struct remote_answer *remote_answers;                     /* in `answers`; those of other nodes */
     uint64_t received_bytes, max_discarded_bytes, sent_bytes; /* of the bodies */
 
     /* memory, in bytes */
