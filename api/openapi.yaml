@@ -4041,7 +4041,8 @@ components:
           description: >-
             The id of the last record. A request for messages that are deleted already has a record too, so that no undo
             brings them back. null if the request can mean no message, or if it repeats such a request with the same `operator`
-            and `reason`, and without `erase`.
+            and `reason`, and without `erase`. The record of a `keep` or `before` that deletes nothing is replaced by that of
+            the next such request, if that asks for at least as much.
           type:
           - string
           - 'null'

@@ -39,6 +39,13 @@ static inline bool delete_demand_covers(struct delete_demand demand, uint64_t se
     return seq <= demand.last_seq && (demand.before_ms == 0 || timestamp_ms < demand.before_ms);
 }
 
+/* Whether `demand` asks for every message that `other` asks for. */
+static inline bool delete_demand_includes(struct delete_demand demand, struct delete_demand other)
+{
+    bool includes_times = demand.before_ms == 0 || (other.before_ms != 0 && demand.before_ms >= other.before_ms);
+    return includes_times && demand.last_seq >= other.last_seq;
+}
+
 /* The texts are in UTF-8. */
 struct delete_origin {
     struct bytes request_id; /* id of the request or job that made the delete; empty in the origin that a job stores */

@@ -27,23 +27,32 @@ static uint64_t hash_pair(uint64_t hash, uint64_t first, uint64_t second)
     return hash64_of(bytes_of(encoded, sizeof(encoded)), hash);
 }
 
-/* Returns a hash of what a request has asked for, who has asked, and why. It is stored, and must not change. */
+/* Returns a hash of what a request has asked for, who has asked, and why. The idle trims of a series all have the
+ * same hash. It is stored, and must not change. */
 static uint64_t request_hash(const struct row_delete_record *row)
 {
     const struct delete_origin *origin = &row->origin;
     uint64_t hash = hash64_of(origin->reason, hash64_of(origin->operator_name, 0));
+    if (record_is_idle_trim(row))
+        return hash_pair(hash, 0, origin->demand.before_ms != 0);
+
     hash = hash_pair(hash, origin->demand.last_seq, origin->demand.before_ms);
     for (uint32_t i = 0; i < row->ranges_count; i++)
         hash = hash_pair(hash, row->ranges[i].start, row->ranges[i].end);
     return hash;
 }
 
-/* Compares the fields that request_hash covers. */
+static bool has_same_operator_and_reason(const struct row_delete_record *a, const struct row_delete_record *b)
+{
+    return bytes_is_equal(a->origin.operator_name, b->origin.operator_name) &&
+           bytes_is_equal(a->origin.reason, b->origin.reason);
+}
+
 static bool is_same_request(const struct row_delete_record *a, const struct row_delete_record *b)
 {
     const struct delete_origin *x = &a->origin, *y = &b->origin;
-    return bytes_is_equal(x->operator_name, y->operator_name) && bytes_is_equal(x->reason, y->reason) &&
-           x->demand.last_seq == y->demand.last_seq && x->demand.before_ms == y->demand.before_ms &&
+    return has_same_operator_and_reason(a, b) && x->demand.last_seq == y->demand.last_seq &&
+           x->demand.before_ms == y->demand.before_ms &&
            bytes_is_equal(bytes_of(a->ranges, a->ranges_count * sizeof(*a->ranges)),
                           bytes_of(b->ranges, b->ranges_count * sizeof(*b->ranges)));
 }
@@ -157,16 +166,17 @@ void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const 
     visit_seq_index_rows(batch, slot, row, store_batch_remove);
 }
 
-/* Finds the first index row with a key in [lower, upper), and sets *log_index to the log index of the delete record
+/* Finds the first or last index row with a key in [lower, upper), and sets *log_index to the log index of the record
  * that it points to. Leaves *log_index unchanged if the range has no row. */
-static enum err read_first_log_index(struct store *store, const struct store_snapshot *snapshot,
-                                     const struct store_key *lower, const struct store_key *upper, uint64_t *log_index)
+static enum err read_log_index(struct store *store, const struct store_snapshot *snapshot,
+                               const struct store_key *lower, const struct store_key *upper, bool last,
+                               uint64_t *log_index)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
                                              key_bytes(lower), key_bytes(upper), /* is_scan */ false);
 
-    ops->iter_first(iter);
+    (last ? ops->iter_last : ops->iter_first)(iter);
     enum err err = OK;
     if (iter->valid) {
         /* The value is empty, and is decoded only to verify the checksum. */
@@ -179,30 +189,43 @@ static enum err read_first_log_index(struct store *store, const struct store_sna
     return err == OK ? close_err : err;
 }
 
+enum err store_find_note(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                         const struct row_delete_record *like, uint64_t from_index, uint64_t below_index, bool last,
+                         struct store_value *value, struct row_delete_record *ret)
+{
+    if (from_index >= below_index || like->channel.id.len == 0)
+        return ERR_NOT_FOUND;
+
+    struct store_key lower, upper;
+    uint64_t log_index = 0, hash = request_hash(like);
+    key_delete_block(&lower, slot, like->channel, LEVEL_OF_NOTES, hash, from_index);
+    key_delete_block(&upper, slot, like->channel, LEVEL_OF_NOTES, hash, below_index);
+    enum err err = read_log_index(store, snapshot, &lower, &upper, last, &log_index);
+    if (err != OK || log_index == 0)
+        return err == OK ? ERR_NOT_FOUND : err;
+
+    /* The note must exist, because it is written and removed together with its index row. */
+    err = store_get_delete_record(store, snapshot, slot, log_index, value, ret);
+    if (err != OK)
+        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+
+    /* A client chooses all that is hashed, and could cause a collision. */
+    bool is_alike = record_is_idle_trim(like) ? record_is_idle_trim(ret) && has_same_operator_and_reason(like, ret)
+                                              : is_same_request(like, ret);
+    return is_alike ? OK : ERR_NOT_FOUND;
+}
+
 enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                 const struct row_delete_record *request, uint64_t from_index, bool *ret)
 {
-    /* Find the first note from from_index on that has the hash of this request. log_index stays 0 if there is none. */
-    struct store_key lower, upper;
-    uint64_t log_index = 0, hash = request_hash(request);
-    key_delete_block(&lower, slot, request->channel, LEVEL_OF_NOTES, hash, from_index);
-    key_delete_block(&upper, slot, request->channel, LEVEL_OF_NOTES, hash, UINT64_MAX);
-
-    enum err err = read_first_log_index(store, snapshot, &lower, &upper, &log_index);
-    *ret = false;
-    if (err != OK || log_index == 0)
-        return err;
-
-    /* A client chooses all that is hashed, and could cause a collision. So read the note, and compare the requests.
-     * After a collision, the request counts as new. The note must exist, because it is written and removed together
-     * with its index row. */
     struct store_value value;
     struct row_delete_record found;
     store_value_init(&value);
-    err = store_get_delete_record(store, snapshot, slot, log_index, &value, &found);
+    enum err err =
+        store_find_note(store, snapshot, slot, request, from_index, UINT64_MAX, /* last */ true, &value, &found);
     *ret = err == OK && is_same_request(&found, request);
     store_value_done(&value);
-    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    return err == ERR_NOT_FOUND ? OK : err;
 }
 
 /* Sets *ret to whether the delete record at log_index found none of its seqs already deleted. If so, no earlier
@@ -238,12 +261,12 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
             break; /* this block and all larger ones contain a seq that is not deleted, so no record has them */
 
         /* Look for a record that has this block, and a log index below earliest_index. If there is one,
-         * read_first_log_index lowers earliest_index to it. */
+         * read_log_index lowers earliest_index to it. */
         struct store_key lower, upper;
         key_delete_block(&lower, slot, channel, level, block.start, 0);
         key_delete_block(&upper, slot, channel, level, block.start, earliest_index);
         uint64_t previous_earliest = earliest_index;
-        err = read_first_log_index(store, snapshot, &lower, &upper, &earliest_index);
+        err = read_log_index(store, snapshot, &lower, &upper, /* last */ false, &earliest_index);
         bool has_found_earlier = earliest_index != previous_earliest;
         if (err == OK && has_found_earlier)
             err = read_overlaps_no_earlier(store, snapshot, slot, earliest_index, &overlaps_no_earlier);

@@ -395,7 +395,7 @@ static void delete_record_fields(struct codec *codec, void *arg)
     CODEC_NUMBERS(codec, &row->deleted_count, &row->already_deleted);
     fields_codec(codec, delete_origin_fields(&row->origin));
 
-    /* The ranges of seqs come last: their count, and then each range relative to the previous one. When decoding, the
+    /* The ranges of seqs follow: their count, and then each range relative to the previous one. When decoding, the
      * buffer record->ranges provides the memory for the array. */
     codec_count(codec, &row->ranges_count, UINT32_MAX);
     struct range *ranges = (struct range *)row->ranges;
@@ -406,6 +406,11 @@ static void delete_record_fields(struct codec *codec, void *arg)
     }
     for (uint32_t i = 0; i < row->ranges_count && !codec->in.failed; i++)
         range_fields(codec, &ranges[i], i == 0 ? 0 : ranges[i - 1].end);
+
+    if (codec_is_reading(codec) ? reader_left(&codec->in) > 0 : row->replaces_from != 0) {
+        CODEC_NUMBERS(codec, &row->replaces_from);
+        codec_check(codec, row->replaces_from != 0 && record_is_idle_trim(row));
+    }
 }
 
 void record_delete_record_encode(struct buf *value, struct bytes key, const struct row_delete_record *row)

@@ -154,6 +154,8 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     add_number(&input, row->already_deleted);
     add_fields(&input, delete_origin_fields(&row->origin));
     add_number(&input, row->ranges_count);
+    if (row->replaces_from != 0)
+        add_number(&input, row->replaces_from);
 
     /* A channel can be removed together with its name ("forgotten"). The records of its deletes then have an empty
      * channel id, and row->trace identifies the channel instead. */

@@ -115,6 +115,8 @@ struct row_delete_record {
     uint64_t deleted_count, already_deleted;
     struct delete_origin origin;
     struct channel_trace trace; /* set if the channel was forgotten; channel.id is then empty */
+    /* Of an idle trim: it has replaced all notes of its series from this log index on. 0: none. */
+    uint64_t replaces_from;
 };
 
 /* Returns whether the record is a *note*: it only records a client's request whose messages were already gone.
@@ -126,6 +128,14 @@ static inline bool record_is_note(const struct row_delete_record *record)
     const struct delete_origin *origin = &record->origin;
     bool erases_seqs = origin->erases && record->ranges_count > 0;
     return record->deleted_count == 0 && delete_is_requested(origin) && !erases_seqs && !record->trace.is_last;
+}
+
+/* Returns whether the record is the note of a delete by time or by number that has found nothing. Such notes form a
+ * *series* if they have the same channel, operator and reason, and all or none of their demands have a time. */
+static inline bool record_is_idle_trim(const struct row_delete_record *record)
+{
+    const struct delete_origin *origin = &record->origin;
+    return record_is_note(record) && record->ranges_count == 0 && !origin->erases && origin->previous_index == 0;
 }
 
 /* Returns whether the record says which seqs it is about, as every record must: by its ranges or, in a note, by the

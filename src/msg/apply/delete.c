@@ -14,6 +14,7 @@
  * A request may find that an earlier delete has already removed its messages. If an operator later undoes the earlier
  * delete, these messages must stay deleted. So the request leaves a *note*: a record in the delete log that changes
  * nothing in the channel. A repetition of the request adds no second note, so that retries cannot fill the delete log.
+ * A periodic trim asks for more at each run, so its note replaces the previous one.
  *
  * Other slots wait while a command is applied, so its work is limited (msg/work.h). If that is not enough, the command
  * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
@@ -44,6 +45,9 @@
 /* What a range with messages counts towards WORK_DELETE_STEPS: two rows are read, and at least two are written. */
 enum { STEPS_OF_RANGE = 10 };
 
+/* The most notes that one replaces. More than one are needed if trims with different limits take turns. */
+enum { OLD_NOTES_MAX = 8 };
+
 enum outcome {
     DELETE_BEYOND_LAST, /* refused: a range ends after the last seq, and the command has no COMMAND_CLAMP */
     DELETE_IGNORED,     /* it asks for no seq up to the last one, or it is outdated (is_outdated) */
@@ -65,7 +69,7 @@ static const struct {
     [DELETE_EXECUTED] = {OK, true},
 };
 
-/* The changes of one delete. All arrays are ascending, and in msg->arena. */
+/* The changes of one delete. All ranges are ascending, and in msg->arena. */
 struct removal {
     /* The command's ranges, joined where they touch. They are cut off at the last seq, and where the steps run out. */
     struct range *ranges;
@@ -80,6 +84,11 @@ struct removal {
     uint32_t replaced_count, replaced_capacity;
     struct hash128 replaced_rows_hash; /* the sum of their row_deleted_hash */
     struct totals replaced_totals;     /* size and hash of the messages that those ranges once held */
+
+    /* The notes that the note of an idle trim replaces, the newest first. */
+    struct row_delete_record *old_notes[OLD_NOTES_MAX];
+    uint32_t old_notes_count;
+    uint64_t replaces_from;
 
     struct edits edits;
     uint64_t deleted_count, already_deleted, deleted_bytes;
@@ -426,7 +435,8 @@ static struct row_delete_record record_of(const struct head *head, const struct 
                                        .ranges_count = removal->ranges_count,
                                        .deleted_count = removal->deleted_count,
                                        .already_deleted = removal->already_deleted,
-                                       .origin = command->delete_.origin};
+                                       .origin = command->delete_.origin,
+                                       .replaces_from = removal->replaces_from};
     record.origin.erases |= (command->flags & COMMAND_ERASE) != 0;
 
     /* Round the time of a note's demand, so that repetitions of a request such as "older than 30 days" are equal. */
@@ -460,6 +470,31 @@ static enum err find_equal_note(struct msg *msg, const struct head *head, const 
     uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
     err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret_is_found);
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
+}
+
+/* Finds the notes at the end of the series of `note` whose demands it includes. They tell an undo nothing more than
+ * `note` does. Those up to the floor stay, because the floor has counted them. The open batch must be written. */
+static enum err find_old_notes(struct msg *msg, const struct slot *slot, const struct row_delete_record *note,
+                               struct removal *removal, struct why *why)
+{
+    for (uint64_t below = UINT64_MAX; removal->old_notes_count < OLD_NOTES_MAX; below = removal->replaces_from) {
+        struct row_delete_record *old = arena_alloc(&msg->arena, sizeof(*old));
+        enum err err = store_find_note(msg->store, msg->snapshot, slot->id, note, slot->state.floor.index + 1, below,
+                                       /* last */ true, &msg->value, old);
+        if (err != OK && err != ERR_NOT_FOUND)
+            return why_set(why, err, "cannot read the delete log of slot %u", slot->id);
+        if (err == ERR_NOT_FOUND || !delete_demand_includes(note->origin.demand, old->origin.demand))
+            break;
+
+        /* The next read overwrites msg->value. */
+        old->channel = note->channel;
+        old->origin.operator_name = note->origin.operator_name;
+        old->origin.reason = note->origin.reason;
+        old->origin.request_id = arena_copy(&msg->arena, old->origin.request_id);
+        removal->old_notes[removal->old_notes_count++] = old;
+        removal->replaces_from = old->replaces_from != 0 ? old->replaces_from : old->log_index;
+    }
+    return OK;
 }
 
 /* Decides what a planned delete writes: its changes and a record (DELETE_EXECUTED), only a note (DELETE_NOTED), or
@@ -595,6 +630,12 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
 static void write_record(struct msg *msg, struct slot *slot, const struct head *head, const struct entry *entry,
                          const struct removal *removal)
 {
+    for (uint32_t i = 0; i < removal->old_notes_count; i++) {
+        store_remove_delete_record(msg->batch, slot->id, removal->old_notes[i]);
+        slot_digest_sub(slot, row_delete_record_hash(slot->id, removal->old_notes[i]));
+        slot->state.delete_records--;
+    }
+
     const struct row_delete_record record = record_of(head, entry->command, removal, entry->index);
     delete_put_record(msg, slot, &record);
     if ((entry->command->flags & COMMAND_ERASE) != 0)
@@ -658,12 +699,16 @@ static bool concerns_used_seqs(const struct head *head, const struct command *co
 /* Computes the changes of a delete into *removal, and its outcome into *ret. A command with only a demand has no
  * ranges and so no changes, but may still need a note. The record is built only to choose the outcome, so it needs
  * no log index. */
-static enum err plan_delete(struct msg *msg, const struct head *head, const struct command *command,
-                            struct removal *removal, enum outcome *ret, struct why *why)
+static enum err plan_delete(struct msg *msg, const struct slot *slot, const struct head *head,
+                            const struct command *command, struct removal *removal, enum outcome *ret, struct why *why)
 {
     enum err err = removal->ranges_count > 0 ? compute_changes(msg, head, removal, why) : OK;
     const struct row_delete_record record = record_of(head, command, removal, /* log_index */ 0);
-    return err == OK ? choose_outcome(msg, head, &record, ret, why) : err;
+    if (err == OK)
+        err = choose_outcome(msg, head, &record, ret, why);
+    if (err == OK && *ret == DELETE_NOTED && record_is_idle_trim(&record))
+        err = find_old_notes(msg, slot, &record, removal, why);
+    return err;
 }
 
 enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -693,7 +738,7 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
         if (head_is_changed_in_batch(msg, head)) /* reads do not see the rows in the open batch */
             err = msg_apply_flush(msg, why);
         if (err == OK)
-            err = plan_delete(msg, head, command, &removal, &outcome, why);
+            err = plan_delete(msg, slot, head, command, &removal, &outcome, why);
         if (err != OK)
             return err;
     }
@@ -723,7 +768,8 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     /* Make the reads for the delete itself. There are none if the command would be refused for ending after the
      * channel's last seq, or if it names no seq that the channel has used. */
     if (err == OK && !is_beyond_last(head, command) && concerns_used_seqs(head, command, &removal))
-        err = plan_delete(reader, head, command, &removal, /* unused result */ &(enum outcome){DELETE_IGNORED}, why);
+        err = plan_delete(reader, slot, head, command, &removal, /* unused result */ &(enum outcome){DELETE_IGNORED},
+                          why);
 
     /* If the reads above have worked around a damaged row, they have set this flag. It means "an entry was applied in
      * spite of damage", which is not true of a dry run. */

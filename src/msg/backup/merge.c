@@ -309,6 +309,15 @@ static enum err copy_delete_record_if_needed(struct msg_merge *merge, const stru
     if (err != ERR_NOT_FOUND)
         return merge_check_read(merge, err, why); /* OK if the row is there */
 
+    /* A newer source may have a note that has replaced this one. */
+    if (record_is_idle_trim(&decoded->record)) {
+        err = store_find_note(merge->options.store, /* snapshot */ NULL, decoded->slot, &decoded->record, log_index + 1,
+                              UINT64_MAX, /* last */ false, &merge->value, &stored);
+        bool is_replaced = err == OK && stored.replaces_from != 0 && stored.replaces_from <= log_index;
+        if (is_replaced || (err != OK && err != ERR_NOT_FOUND))
+            return merge_check_read(merge, err, why);
+    }
+
     /* If the record names a channel that was forgotten after this source was made, drop it: the name must not come
      * back. A record without a name is always safe. */
     if (decoded->channel.id.len == 0 || is_same_channel_in_decider(merge, decoded->channel))

@@ -96,18 +96,11 @@ void later_records_done(struct later_records *later)
     *later = (struct later_records){0};
 }
 
-/* Whether `demand` asks for every message that `other` asks for. A before_ms of 0 means that there is no time limit. */
-static bool demand_includes(struct delete_demand demand, struct delete_demand other)
-{
-    bool includes_times = demand.before_ms == 0 || (other.before_ms != 0 && demand.before_ms >= other.before_ms);
-    return includes_times && demand.last_seq >= other.last_seq;
-}
-
 /* Adds a demand, and drops the latest ones that it includes. That keeps the list short for an application that trims
  * a channel: it makes one demand after another, and each includes the previous one. */
 static void add_demand(struct later_records *later, struct delete_demand demand, const struct row_delete_record *record)
 {
-    while (later->demands_count > 0 && demand_includes(demand, later->demands[later->demands_count - 1].demand))
+    while (later->demands_count > 0 && delete_demand_includes(demand, later->demands[later->demands_count - 1].demand))
         later->demands_count--;
 
     later->demands =

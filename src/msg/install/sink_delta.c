@@ -51,6 +51,15 @@ static enum err write_if_large(struct msg_sink *sink, struct why *why)
     return store_batch_bytes(sink->batch) >= INSTALL_BATCH_SOFT_BYTES ? sink_write_batch(sink, why) : OK;
 }
 
+static enum err remove_record(struct msg_sink *sink, const struct row_delete_record *record, struct why *why)
+{
+    sink_digest_sub(sink, row_delete_record_hash(sink->slot, record));
+    assert_in_tests(sink->tally.state.delete_records > 0);
+    sink->tally.state.delete_records--;
+    store_remove_delete_record(sink->batch, sink->slot, record);
+    return write_if_large(sink, why);
+}
+
 /* ---- values of the slot ------------------------------------------------------------------------ */
 /* The source has raised its floor to `floor`, and dropped old records from its delete log. Drops the same records on
  * the receiver, looking only at the log indexes in `range`. Some records in `range` may stay, because the records of
@@ -62,13 +71,8 @@ static enum err remove_old_records(struct msg_sink *sink, struct floor floor, st
         store_iter_delete_log(sink->store, NULL, sink->slot, /* channel */ NULL, range.start, range.end);
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (floor_removes(floor, record)) {
-            sink_digest_sub(sink, row_delete_record_hash(sink->slot, record));
-            assert_in_tests(sink->tally.state.delete_records > 0);
-            sink->tally.state.delete_records--;
-            store_remove_delete_record(sink->batch, sink->slot, record);
-            err = write_if_large(sink, why);
-        }
+        if (floor_removes(floor, record))
+            err = remove_record(sink, record, why);
     }
     enum err iter_err = store_iter_done(iter);
     return err == OK && iter_err != OK ? sink_fault(sink, iter_err, "delete log", why) : err;
@@ -208,6 +212,23 @@ static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *
 }
 
 /* ---- rows with a log index -------------------------------------------------------------------------- */
+/* Removes the notes that `note` has replaced on the source. merge_floor has removed those up to the floor, perhaps in
+ * the open batch. */
+static enum err remove_replaced_notes(struct msg_sink *sink, const struct row_delete_record *note, struct why *why)
+{
+    enum err err = OK;
+    for (uint64_t from = MAX(note->replaces_from, sink->tally.state.floor.requested + 1); err == OK;) {
+        struct row_delete_record old;
+        err = store_find_note(sink->store, NULL, sink->slot, note, from, note->log_index, /* last */ false,
+                              &sink->value, &old);
+        if (err != OK)
+            return err == ERR_NOT_FOUND ? OK : sink_fault(sink, err, "delete log", why);
+        from = old.log_index + 1;
+        err = remove_record(sink, &old, why);
+    }
+    return err;
+}
+
 /* Adds a delete record, unless the receiver already has one with this log index. */
 static enum err merge_delete_record(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
@@ -217,6 +238,10 @@ static enum err merge_delete_record(struct msg_sink *sink, const struct store_ro
         return OK;
     if (err != ERR_NOT_FOUND)
         return sink_fault(sink, err, "delete log", why);
+
+    err = row->record.replaces_from != 0 ? remove_replaced_notes(sink, &row->record, why) : OK;
+    if (err != OK)
+        return err;
 
     sink->tally.state.delete_records++;
     sink_digest_add(sink, row_delete_record_hash(sink->slot, &row->record));

@@ -213,9 +213,8 @@ static struct delete_demand demand_of(const struct msg_delete_request *request, 
 static struct delete_demand demand_of_keep_or_before(const struct view *view, const struct msg_delete_request *request,
                                                      uint64_t seq_before_kept)
 {
-    /* A demand only matters when an earlier delete is undone, and this channel has had none. But later trims
-     * need the time of the first one (is_time_needless). */
-    if (view->row.deleted_count == 0 && request->form != MSG_DELETE_BEFORE)
+    /* A demand only matters when an earlier delete is undone, and this channel has had none. */
+    if (view->row.deleted_count == 0)
         return (struct delete_demand){0};
 
     /* End the demand of a delete by time at seq_before_kept; no later message is old enough anyway. With the channel's
@@ -228,55 +227,6 @@ static struct delete_demand demand_of_keep_or_before(const struct view *view, co
     if (demand.last_seq == 0 || demand.before_ms > view->last_timestamp_ms)
         demand.before_ms = 0;
     return demand;
-}
-
-/* Sets *ret if the delete log certainly has no record that has removed a message up to last_seq. */
-static enum err lacks_deletes_up_to(const struct view *view, uint64_t last_seq, bool *ret)
-{
-    enum { RECORDS_MAX = 1000 };
-    struct slot_state state;
-    enum err err = slot_read_state(view->store, view->snapshot, view->slot, &state, /* why */ NULL);
-    if (err != OK)
-        return err;
-
-    /* FORGET takes records out of the channel's index. The seqs of a forgotten channel count as skipped. */
-    bool may_be_forgotten = view->row.skipped.len > 0 || view->row.forgotten.record_index != 0;
-    *ret = !may_be_forgotten || state.last_forget_index <= state.floor.requested;
-    struct store_iter *iter = store_iter_delete_log(view->store, view->snapshot, view->slot, &view->channel,
-                                                    floor_skip_removed(state.floor, /* index */ 0) + 1, UINT64_MAX);
-    for (uint32_t count = 1; *ret && store_iter_next(iter); count++) {
-        const struct row_delete_record *record = store_iter_delete_record(iter);
-        *ret = count < RECORDS_MAX && (record->deleted_count == 0 || record->ranges[0].start > last_seq);
-    }
-    return store_iter_done(iter);
-}
-
-/* Sets *ret if the time of a demand, whose seqs are all deleted, spares no message that an undo could bring back.
- * Timestamps ascend with the seqs, so it is enough that the last message is known to be older. */
-static enum err is_time_needless(struct view *view, struct delete_demand demand, bool *ret)
-{
-    /* Each delete writes the channel's row. A row without a time says nothing about a forgotten channel of this name. */
-    *ret = view->row.last_timestamp_ms != 0 && view->row.last_timestamp_ms < demand.before_ms;
-    if (*ret)
-        return OK;
-
-    uint64_t log_index;
-    enum err err = store_find_delete_of(view->store, view->snapshot, view->slot, view->channel, demand.last_seq,
-                                        (struct range){1, demand.last_seq}, &log_index);
-    if (err == ERR_NOT_FOUND)
-        return lacks_deletes_up_to(view, demand.last_seq, ret);
-
-    struct row_delete_record remover;
-    if (err == OK)
-        err = store_get_delete_record(view->store, view->snapshot, view->slot, log_index, &view->scratch, &remover);
-    if (err != OK)
-        return err;
-
-    const struct delete_demand first = remover.origin.demand;
-    bool may_reach_further = remover.origin.erases && remover.already_deleted > 0; /* over newer, deleted messages */
-    bool was_trimmed = !may_reach_further && first.before_ms != 0 && first.last_seq >= demand.last_seq;
-    *ret = remover.deleted_at_ms < demand.before_ms || (was_trimmed && first.before_ms <= demand.before_ms);
-    return OK;
 }
 
 /* Completes the preview of a request "keep the newest N" or "delete before a time". On entry, preview->ranges has the
@@ -293,16 +243,6 @@ static enum err find_demand_and_final_ranges(struct preview *preview, const stru
     if (err != OK)
         return err;
     *ret = demand_of_keep_or_before(preview->view, request, seq_before_kept);
-
-    /* A periodic trim has a later time at each run. Without that time, the runs that find nothing share one note. */
-    if (preview->count == 0 && ret->before_ms != 0) {
-        bool is_needless;
-        err = is_time_needless(preview->view, *ret, &is_needless);
-        if (err != OK)
-            return view_fault(preview->view, err, "delete log", ret->last_seq, why);
-        if (is_needless)
-            ret->before_ms = 0;
-    }
 
     /* With has_plan, the client has sent back the ranges that it saw in an earlier preview. Delete exactly those, even
      * if the request would select others by now. */

@@ -674,61 +674,14 @@ START_TEST(a_limited_token_has_few_consumers)
 }
 END_TEST
 
-enum { HOUR_MS = 3600 * 1000 };
-
-/* Deletes the messages before each hour from `first` to `last`. Returns the number of new records. */
-static uint32_t trim_hourly(struct rig *rig, uint64_t first, uint64_t last)
-{
-    uint32_t records = 0;
-    for (uint64_t hour = first; hour <= last; hour++) {
-        struct msg_delete_result plan =
-            preview(rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = hour * HOUR_MS});
-        const struct command command = {COMMAND_DELETE, .delete_ = {channel_of("room"), plan.ranges, plan.ranges_count,
-                                                                    .origin.demand = plan.demand}};
-        struct msg_result *result = rig_apply(rig, rig_slot(channel_of("room")), &command);
-        records += result->deleted.logged;
-        msg_result_free(result);
-    }
-    return records;
-}
-
-START_TEST(an_idle_trim_adds_a_note_only_if_it_may_ask_for_more)
-{
-    struct rig rig = {0};
-    rig_open_memory(&rig);
-    uint32_t slot = rig_slot(channel_of("room"));
-    for (uint64_t hour = 0; hour <= 200; hour += 100) {
-        rig.time_ms = hour * HOUR_MS + 1;
-        rig_append(&rig, "room", message_of("x", NULL));
-    }
-    ck_assert_uint_eq(trim_hourly(&rig, 1, 24), 2); /* the delete, and one note */
-
-    /* An undo of this delete must learn whether a trim has reached the time of the message. */
-    rig_delete(&rig, "room", 2, 2);
-    ck_assert_uint_eq(trim_hourly(&rig, 25, 27), 3);
-
-    /* It can no longer be undone. */
-    msg_result_free(rig_apply(&rig, slot, &(struct command){COMMAND_RAISE_FLOOR, .raise_floor = {rig.index[slot]}}));
-    ck_assert_uint_eq(trim_hourly(&rig, 28, 50), 1);
-
-    /* The messages of a forgotten channel may be newer too. */
-    rig_delete(&rig, "room", 3, 3);
-    const struct command forget = {COMMAND_FORGET, .forget = {channel_of("room"), .planned_at = rig.index[slot]}};
-    msg_result_free(rig_apply(&rig, slot, &forget));
-    rig_append(&rig, "room", message_of("x", NULL));
-    ck_assert_uint_eq(trim_hourly(&rig, 51, 53), 3);
-    rig_close(&rig);
-}
-END_TEST
-
 Suite *suite_delete(void)
 {
-    return UNIT_SUITE(
-        "delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
-        beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete, long_deletes_take_several_commands,
-        a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
-        the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
-        retention_is_kept_in_the_row, a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
-        a_job_covers_the_deletes_of_others, a_list_counts_the_deletes_of_a_cancelled_job,
-        a_limited_token_has_few_consumers, an_idle_trim_adds_a_note_only_if_it_may_ask_for_more);
+    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
+                      repeating_a_delete_is_harmless, beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
+                      long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
+                      a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
+                      skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
+                      retention_is_kept_in_the_row, a_job_covers_its_collected_deletes,
+                      a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others,
+                      a_list_counts_the_deletes_of_a_cancelled_job, a_limited_token_has_few_consumers);
 }

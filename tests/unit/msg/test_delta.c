@@ -191,8 +191,70 @@ START_TEST(channels_begin_above_the_seq_base)
 }
 END_TEST
 
+static void trim_idly(struct pair *pair, const char *reason, uint64_t before_hour, bool both)
+{
+    const struct delete_origin origin = {.request_id = bytes_of_string("request"),
+                                         .reason = bytes_of_string(reason),
+                                         .demand = {1, before_hour * 3600 * 1000}};
+    const struct command trim = {COMMAND_DELETE, .delete_ = {channel_of("room"), .origin = origin}};
+    pair_apply(pair, rig_slot(channel_of("room")), &trim, both);
+}
+
+START_TEST(idle_trims_do_not_fill_the_delete_log)
+{
+    struct pair pair;
+    uint32_t slot = rig_slot(channel_of("room"));
+    pair_open(&pair, 1, false);
+    pair_fill(&pair, "room", 30, false);
+
+    /* Each hour has a delete, a trim by number, two by time, and one with another reason. */
+    for (uint64_t hour = 1; hour <= 24; hour++) {
+        pair_delete_one(&pair, "room", hour, hour, false);
+        trim_idly(&pair, "trim", 0, false);
+        trim_idly(&pair, "trim", 100 + hour, false);
+        trim_idly(&pair, "trim", hour, false);
+        trim_idly(&pair, "other", hour, false);
+
+        struct msg_check check;
+        (void)rig_check(&pair.leader, slot);
+        ck_assert_ok(msg_recompute(pair.leader.msg, slot, &check, why));
+        ck_assert_uint_eq(check.delete_records, hour + 4);
+    }
+    pair_close(&pair);
+}
+END_TEST
+
+/* The follower misses random trims, and a rise of the floor that may keep or remove its notes. */
+START_TEST(a_delta_drops_replaced_notes)
+{
+    uint32_t slot = rig_slot(channel_of("room"));
+    for (uint64_t seed = 1; seed <= unit_rounds(100); seed++) {
+        struct pair pair;
+        struct rng rng = rng_of(seed);
+        pair_open(&pair, seed, /* rocks */ seed == 1);
+        pair_fill(&pair, "room", 2, true);
+        pair_delete_one(&pair, "room", 1, 1, true);
+        for (uint64_t hour = 40; hour > 20; hour--)
+            trim_idly(&pair, "trim", hour + rng_below(&rng, 3), true);
+
+        uint64_t base = pair.leader.index[slot], floor = 1 + rng_below(&rng, base), raised_at = rng_below(&rng, 12);
+        const struct command raise = {COMMAND_RAISE_FLOOR, .raise_floor = {floor, rng_below(&rng, floor)}};
+        for (uint64_t step = 0; step < 10; step++) {
+            if (step == raised_at)
+                pair_apply(&pair, slot, &raise, false);
+            trim_idly(&pair, "trim", rng_below(&rng, 60), false);
+        }
+        (void)rig_check(&pair.leader, slot);
+        rig_flush(&pair.follower);
+        pair_transfer(&pair, slot, MSG_INSTALL_DELTA, base, /* max_rows */ seed % 2);
+        pair_close(&pair);
+    }
+}
+END_TEST
+
 Suite *suite_delta(void)
 {
     return UNIT_SUITE("delta", 600, delta_makes_equal_in_memory, delta_makes_equal_on_rocksdb,
-                      channels_begin_above_the_seq_base);
+                      channels_begin_above_the_seq_base, idle_trims_do_not_fill_the_delete_log,
+                      a_delta_drops_replaced_notes);
 }

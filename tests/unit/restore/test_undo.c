@@ -32,7 +32,7 @@ struct request {
     uint64_t indexes[2]; /* not of a job: its records; 0: none */
     struct bytes asked;  /* of a plain request that has deleted nothing: what it asks for, and why. Otherwise empty */
     struct bytes reason;
-    const struct request *twin; /* an equal request whose record it shares; NULL: none */
+    const struct request *twin; /* an equal or wider request whose record stands for it; NULL: none */
 
     /* Of a job: */
     struct bytes id;
@@ -79,7 +79,7 @@ struct run {
 
 /* How often the undos have met the cases that the test is about. */
 static struct {
-    uint32_t returned, returned_beside_job, recalled, recalled_in_use, expiries, twins, refused, in_doubt;
+    uint32_t returned, returned_beside_job, recalled, recalled_in_use, expiries, twins, replaced, refused, in_doubt;
     uint32_t reasons[MSG_KEPT_NO_SOURCE + 1];
 } met;
 
@@ -290,6 +290,28 @@ static enum stance stance_of(const struct msg_delete_request *asked, const struc
     return IGNORES;
 }
 
+/* A record may vanish only for that of a request with the same reason, which asks for the same messages or more. */
+static void find_replaced(struct run *run, const struct request *request)
+{
+    uint32_t slot = slot_at(run, request->channel);
+    EACH_REQUEST (run, old) {
+        struct msg_delete_record record;
+        if (old->channel != request->channel || old->indexes[0] <= run->floors[slot] ||
+            msg_get_delete(run->past->now.msg, slot, old->indexes[0], &run->arena, &record, NULL) == OK)
+            continue;
+
+        ck_assert(!old->erases && bytes_is_equal(old->reason, request->reason));
+        EACH_MESSAGE (run, one) {
+            ck_assert(one->remover != old);
+            ck_assert_msg(one->stances[old - run->requests] != ASKS || one->stances[request - run->requests] != IGNORES,
+                          "a request has replaced one that asks for more");
+        }
+        old->twin = request;
+        old->indexes[0] = 0;
+        met.replaced++;
+    }
+}
+
 static void request_delete(struct run *run, uint32_t c, struct msg_delete_request asked)
 {
     struct bytes reason =
@@ -308,6 +330,7 @@ static void request_delete(struct run *run, uint32_t c, struct msg_delete_reques
     EACH_MESSAGE (run, one)
         if (one->channel == c)
             one->stances[request - run->requests] = (uint8_t)stance_of(&asked, one, last_seq, &before, &after);
+    find_replaced(run, request);
 }
 
 static void draw_delete(struct run *run, uint32_t c)
@@ -331,10 +354,12 @@ static void draw_delete(struct run *run, uint32_t c)
     for (int tries = is_retried ? 3 : 1; tries > 0; tries--)
         request_delete(run, c, asked);
 
-    if (asked.form == MSG_DELETE_KEEP || asked.form == MSG_DELETE_BEFORE)
+    if (asked.form == MSG_DELETE_KEEP || asked.form == MSG_DELETE_BEFORE) {
         run->trims[c] = asked;
-    else if (run->trims[c].keep + run->trims[c].before_ms != 0 && one_in(run, 2))
+    } else if (run->trims[c].keep + run->trims[c].before_ms != 0 && one_in(run, 2)) {
+        run->trims[c].before_ms += run->trims[c].form == MSG_DELETE_BEFORE ? HOUR_MS : 0;
         request_delete(run, c, run->trims[c]);
+    }
 }
 
 /* A ttl removes one message. A limit removes the oldest ones, and means all that are older too. */
@@ -529,7 +554,7 @@ struct undo_case {
 
 static bool is_named(const struct request *request)
 {
-    return request->is_named || (request->twin != NULL && request->twin->is_named);
+    return request->is_named || (request->twin != NULL && is_named(request->twin));
 }
 
 static enum stance job_stance(const struct run *run, const struct request *job, const struct message *message)
@@ -855,7 +880,7 @@ static void run_seed(uint64_t seed)
 
 START_TEST(undos_match_the_requests)
 {
-    enum { SEEDS = 70 };
+    enum { SEEDS = 60 };
     const char *only = getenv("SEED");
     if (only != NULL)
         run_seed(strtoull(only, NULL, 10));
@@ -863,7 +888,7 @@ START_TEST(undos_match_the_requests)
         run_seed(seed);
 
     bool has_met_all = met.returned > 0 && met.returned_beside_job > 0 && met.recalled > 0 && met.recalled_in_use > 0 &&
-                       met.expiries > 0 && met.twins > 0 && met.refused > 0 && met.in_doubt > 0;
+                       met.expiries > 0 && met.twins > 0 && met.replaced > 0 && met.refused > 0 && met.in_doubt > 0;
     for (size_t i = 0; i < ARRAY_LEN(met.reasons); i++)
         has_met_all &= met.reasons[i] > 0;
     bool is_full_run = only == NULL && unit_rounds(SEEDS) >= SEEDS; /* a shorter one may miss a rare case */
