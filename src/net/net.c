@@ -531,6 +531,13 @@ bool net_is_sending_install(const struct net *net, node_id to)
            (outlet->state == NET_OUTLET_OPEN && !net_link_is_drained(outlet->link));
 }
 
+bool net_is_congested(const struct net *net, node_id to)
+{
+    struct net_peer *peer = net_find_peer(net, to);
+    return peer != NULL &&
+           net_sendq_bytes(&net_peer_outlet(peer, HELLO_LANE_MAIN)->sendq, NET_BULK) > net->bulk_max_bytes / 4;
+}
+
 /* If the outlet is open, completes ("seals") the frames in its send queue and passes them to its link. */
 static void flush_outlet(struct net_outlet *outlet)
 {

@@ -171,6 +171,8 @@ MUST_USE bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct b
 /* Returns whether INSTALL frames for the peer are still queued, or not yet acknowledged by its kernel. These frames
  * copy a slot's data to a replica that is far behind. Other frames do not count. */
 bool net_is_sending_install(const struct net *net, node_id to);
+/* Returns whether the frames that are queued for the peer take more than a quarter of bulk_max_bytes. */
+bool net_is_congested(const struct net *net, node_id to);
 /* Sends everything added since the last call, in as few frames and writes as possible. */
 void net_flush(struct net *net);
 /* Result of net_probe. */

@@ -65,6 +65,8 @@ struct node_world {
     bool (*send_frame)(void *arg, node_id to, uint8_t kind, struct bytes body);
     /* Whether INSTALL frames to that node are still being sent, as on a slow link. Thread: loop */
     bool (*is_sending)(void *arg, node_id to);
+    /* Whether so much is queued for that node that large frames should wait. Thread: loop */
+    bool (*is_congested)(void *arg, node_id to);
 
     /* Finds out which node listens at address. The result is passed to node_found,
      * with the same number, also if no node answers. False: cannot connect. Thread: loop */

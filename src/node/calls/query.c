@@ -193,14 +193,18 @@ void query_leader_changed(struct group *group, struct node_call *call)
  * with min_index are exempt, because they may rightly wait until that log index is applied. */
 void query_tick(struct node *node)
 {
+    node->calls->queries_loop_us = 0;
     LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
         struct node_call *call = CALL_OF(item);
         if (call->kind != NODE_CALL_READ || call->read.min_index != 0)
             continue;
 
+        /* Asking the only replica again would just add to its queue. */
+        struct group *group = node_group(node, call->slot);
+        bool asks_only_replica = group->place.count == 1 && group->place.ids[0] == call->priv.forwarded_to;
         bool is_overdue = node->now_ms - call->priv.asked_ms >= NODE_QUERY_PATIENCE_MS;
-        if (is_overdue && call->priv.hops < QUERY_HOPS_MAX)
-            query_ask_another(node_group(node, call->slot), call, "it did not answer");
+        if (is_overdue && call->priv.hops < QUERY_HOPS_MAX && !asks_only_replica)
+            query_ask_another(group, call, "it did not answer");
     }
 }
 
@@ -315,6 +319,7 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
 /* A read that this node carries out for another node, which has sent the request with this id. */
 struct remote_read {
     struct node_background_job job;
+    struct list waiting_link; /* in calls->queries_waiting */
     struct node_call call;
     struct node *node;
     node_id from;
@@ -428,14 +433,18 @@ static bool try_short_query(struct node *node, struct msg_query query, struct ar
  * must answer. */
 static bool answer_on_loop(struct remote_read *remote)
 {
-    if (remote->call.read.queries_count != 1)
+    /* Even a short query can meet a large message. Many of them must not keep the loop from its heartbeats. */
+    struct node *node = remote->node;
+    bool has_time = node->calls->queries_loop_us < node->options.tick_ms * 1000 / 2;
+    if (remote->call.read.queries_count != 1 || !has_time || node->world.is_congested(node->world.arg, remote->from))
         return false;
 
     const struct msg_query *query = &remote->call.read.queries[0];
     struct msg_answer answer;
     struct arena scratch;
     arena_init(&scratch);
-    bool is_answered = try_short_query(remote->node, *query, &scratch, &answer);
+    uint64_t start_us = node_now_us(node);
+    bool is_answered = try_short_query(node, *query, &scratch, &answer) && scratch.used <= 4 * SHORT_PAGE_BYTES;
 
     if (is_answered) {
         struct buf block = BUF_INIT;
@@ -446,6 +455,7 @@ static bool answer_on_loop(struct remote_read *remote)
     }
 
     arena_done(&scratch);
+    node->calls->queries_loop_us += node_now_us(node) - start_us;
     return is_answered;
 }
 
@@ -475,7 +485,39 @@ static void remote_read_send_answers(struct node_background_job *job)
     remote_read_respond(remote, buf_bytes(&remote->encoded));
 }
 
-/* Called instead of remote_read_send_answers if the node stops first: frees the read without a response. */
+void query_start_waiting(struct node *node)
+{
+    struct calls *calls = node->calls;
+    uint64_t reading_max = MAX(node->options.buffer_bytes / NODE_QUERY_BUFFER_BYTES, 1);
+    LIST_EACH (item, &calls->queries_waiting) {
+        struct remote_read *remote = CONTAINER_OF(item, struct remote_read, waiting_link);
+        if (calls->queries_reading >= reading_max)
+            return;
+        bool is_overdue = node->now_ms >= remote->call.deadline_ms; /* remote_read_run then refuses it */
+        if (!is_overdue && node->world.is_congested(node->world.arg, remote->from))
+            continue;
+
+        list_remove(item);
+        calls->queries_reading++;
+        background_submit(node, &remote->job);
+    }
+}
+
+void query_free_waiting(struct node *node)
+{
+    LIST_EACH (item, &node->calls->queries_waiting)
+        remote_read_free(CONTAINER_OF(item, struct remote_read, waiting_link));
+}
+
+static void remote_read_done(struct node_background_job *job)
+{
+    struct node *node = job->node;
+    remote_read_send_answers(job);
+    node->calls->queries_reading--;
+    query_start_waiting(node);
+}
+
+/* Called instead of remote_read_done if the node stops first: frees the read without a response. */
 static void remote_read_forget(struct node_background_job *job)
 {
     remote_read_free(CONTAINER_OF(job, struct remote_read, job));
@@ -501,11 +543,10 @@ static void on_read_call_done(struct node_call *call, void *arg)
         return;
     }
 
-    remote->job = (struct node_background_job){.lane = NODE_BACKGROUND_READ,
-                                               .run = remote_read_run,
-                                               .done = remote_read_send_answers,
-                                               .forget = remote_read_forget};
-    background_submit(remote->node, &remote->job);
+    remote->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_READ, .run = remote_read_run, .done = remote_read_done, .forget = remote_read_forget};
+    list_append(&remote->node->calls->queries_waiting, &remote->waiting_link);
+    query_start_waiting(remote->node);
 }
 
 /* Decodes remote->body, which query_encode_request has written, into remote->call. Checks that all queries are for

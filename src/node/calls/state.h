@@ -42,7 +42,10 @@ struct calls {
 
     /* query.c: reads for other nodes */
     uint32_t queries_open;
-    uint64_t queries_bytes; /* total size of their requests */
+    uint64_t queries_bytes;      /* total size of their requests */
+    uint32_t queries_reading;    /* those that were given to read threads */
+    struct list queries_waiting; /* see query_start_waiting */
+    uint64_t queries_loop_us;    /* time that the loop has spent on reading for them since the last tick */
 
     /* read.c */
     struct list groups_with_new_reads; /* the struct group_calls whose reads_new is not empty */
@@ -116,6 +119,10 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
  * the read waits for the next leader, or is refused with `text` as the reason. */
 void query_ask_another(struct group *group, struct node_call *call, const char *text);
 void query_tick(struct node *node);
+/* Gives waiting reads of other nodes to read threads. Each can need several megabytes, so a small node runs only a few
+ * at once. A read also waits while its link is congested, so that answers do not crowd out the packets of Raft. */
+void query_start_waiting(struct node *node);
+void query_free_waiting(struct node *node);
 /* Called when the slot's leader changes while a forwarded read waits for its response. Sends the read to the new
  * leader, because the node that was asked may be down. */
 void query_leader_changed(struct group *group, struct node_call *call);

@@ -132,6 +132,7 @@ enum err node_submit(struct node *node, struct node_call *call, struct why *why)
 bool calls_take(struct node *node)
 {
     struct calls *calls = node->calls;
+    query_start_waiting(node);
     if (!queue_pop_all(calls->queue, &calls->taken))
         return false;
 
@@ -223,6 +224,7 @@ void calls_new(struct node *node, call_handler *const *table)
     list_init(&calls->groups_checking);
     list_init(&calls->fetching);
     list_init(&calls->forwarded);
+    list_init(&calls->queries_waiting);
     list_init(&calls->groups_with_new_reads);
     calls->forwarded_by_id = map_new();
 
@@ -234,6 +236,7 @@ void calls_new(struct node *node, call_handler *const *table)
 void calls_free(struct node *node)
 {
     struct calls *calls = node->calls;
+    query_free_waiting(node);
     queue_free(calls->queue);
     queue_batch_done(&calls->taken);
     heap_done(&calls->deadlines);

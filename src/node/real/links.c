@@ -255,6 +255,12 @@ bool links_is_sending(void *arg, node_id to)
     return real->net != NULL && net_is_sending_install(real->net, to);
 }
 
+bool links_is_congested(void *arg, node_id to)
+{
+    struct real *real = arg;
+    return real->net != NULL && net_is_congested(real->net, to);
+}
+
 void links_flush(void *arg)
 {
     struct real *real = arg;

@@ -170,6 +170,7 @@ static const struct node_world real_world = {
     .send_response = links_send_response,
     .send_frame = links_send_frame,
     .is_sending = links_is_sending,
+    .is_congested = links_is_congested,
     .link_stats = links_get_stats,
     .save_alarms = world_save_alarms,
     .set_members = links_set_members,

@@ -27,6 +27,7 @@ bool links_send_request(void *arg, node_id to, const struct call_request *reques
 bool links_send_response(void *arg, node_id to, const struct call_response *response);
 bool links_send_frame(void *arg, node_id to, uint8_t kind, struct bytes body);
 bool links_is_sending(void *arg, node_id to);
+bool links_is_congested(void *arg, node_id to);
 void links_flush(void *arg);
 uint64_t links_heard_ms(void *arg, node_id peer);
 void links_set_identity(void *arg, const struct cluster_identity *identity);

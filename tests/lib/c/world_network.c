@@ -325,6 +325,12 @@ static bool face_send_frame(void *arg, node_id to, uint8_t kind, struct bytes bo
     return true;
 }
 
+static bool face_is_congested(void *arg, node_id to)
+{
+    struct machine *machine = arg;
+    return machine->world->is_clogged[machine->id][to];
+}
+
 static bool face_is_sending(void *arg, node_id to)
 {
     const struct machine *machine = arg;
@@ -417,6 +423,7 @@ const struct node_world machine_face = {
     .send_response = face_send_response,
     .send_frame = face_send_frame,
     .is_sending = face_is_sending,
+    .is_congested = face_is_congested,
     .flush = face_flush,
     .pause_us = face_pause_us,
     .set_members = face_set_members,

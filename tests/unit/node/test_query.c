@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/limits.h"
 #include "helpers.h"
 #include "msg/remote.h"
 #include "node/calls/admin_codec.h"
@@ -373,8 +374,62 @@ START_TEST(the_loop_reads_only_short_pages_from_memory)
     ck_assert(!is_answered_on_loop(world, leader, 12, 101)); /* too many messages could follow */
     ck_assert(!is_answered_on_loop(world, leader, 11, 2));   /* too many bytes */
 
+    static char huge[512 * 1024];
+    memset(huge, 'x', sizeof(huge) - 1);
+    (void)test_send(world, leader, huge);
+    ck_assert(!is_answered_on_loop(world, leader, 13, 1)); /* a page has at least one message, however large */
+
     machine_slow_reads(&world->machines[leader], 5, 1);
     ck_assert(!is_answered_on_loop(world, leader, 1, 10));
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_read_for_another_node_waits_for_room_on_the_link)
+{
+    node_id leader, away;
+    struct world *world = installing_world(&leader, &away);
+    struct msg_query query = page_query();
+    struct test_call call;
+
+    world->is_clogged[leader][away] = true;
+    ck_assert_int_eq(test_call_query(world, away, &call, 0, NODE_LINEARIZABLE, &query, 5000), OK);
+    world_run(world, NODE_QUERY_PATIENCE_MS / 4);
+    ck_assert_uint_eq(metrics_of(world, leader).reads_for_others_total, 0);
+
+    world->is_clogged[leader][away] = false;
+    test_wait(world, &call, NODE_QUERY_PATIENCE_MS / 4);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(reads_for_other_nodes_take_turns)
+{
+    enum { READS = NODE_READ_LANES };
+    node_id leader, away;
+    struct world *world = installing_world(&leader, &away);
+    struct machine *machine = &world->machines[leader];
+    struct msg_query query = page_query();
+    static struct test_call calls[READS];
+
+    /* The leader gets a long read for each of its read threads, and none of them ends. */
+    machine->is_background_stalled = true;
+    for (int i = 0; i < READS; i++)
+        ck_assert_int_eq(test_call_query(world, away, &calls[i], 0, NODE_LINEARIZABLE, &query, 5000), OK);
+    world_run(world, 200);
+    ck_assert_ptr_nonnull(machine->background[NODE_BACKGROUND_READ]);
+    ck_assert_ptr_null(machine->background[NODE_BACKGROUND_LANES - 1]);
+
+    /* Those that had to wait are answered too. */
+    machine->is_background_stalled = false;
+    for (int i = 0; i < READS; i++) {
+        test_wait(world, &calls[i], 5000);
+        ck_assert_int_eq(calls[i].call.err, OK);
+        ck_assert_uint_eq(calls[i].call.served_by, leader);
+        test_call_done(&calls[i]);
+    }
     world_free(world);
 }
 END_TEST
@@ -480,6 +535,7 @@ Suite *suite_query(void)
                       another_member_answers_when_the_leader_is_unreachable,
                       a_read_that_no_member_can_answer_is_refused, answers_that_are_too_large_end_early,
                       invalid_requests_of_a_peer_are_refused, the_loop_reads_only_short_pages_from_memory,
+                      reads_for_other_nodes_take_turns, a_read_for_another_node_waits_for_room_on_the_link,
                       a_read_follows_a_change_of_leader, a_node_without_a_replica_refuses_instead_of_showing_nothing,
                       a_forwarded_call_keeps_the_arguments_of_its_kind);
 }
