@@ -128,6 +128,28 @@ static enum err read_encoding(struct request *req, struct message_input *item, c
     return OK;
 }
 
+/* Sets the item's payload from its text in JSON or base64. The payload is no longer than the text, and overwrites it, so
+ * that a batch needs no further copy of its body. */
+static enum err decode_payload(struct request *req, struct message_input *item, struct bytes text)
+{
+    struct arena *scratch = request_scratch(req);
+    struct bytes payload;
+    if (!arena_reserve(scratch, text.len))
+        return fail_with_why(req, item, &scratch->budget->refusal);
+
+    /* An export escapes line ends. Its import must give the same bytes again, to be a duplicate and to fit. */
+    bool is_valid = true;
+    if (item->message.payload_encoding == PAYLOAD_JSON)
+        payload = jwrite_unescape_line_ends(jvalue_compact(text, scratch), scratch);
+    else
+        is_valid = base64_decode(text, scratch, &payload);
+    if (is_valid)
+        item->message.payload = bytes_of(memcpy((uint8_t *)text.data, payload.data, payload.len), payload.len);
+
+    arena_clear(scratch);
+    return is_valid ? OK : fail_must_be(req, item, "payload", "valid base64 (RFC 4648, padded)");
+}
+
 /* Reads the member `payload`, and decodes it into the bytes that are stored. */
 static enum err read_payload(struct request *req, struct message_input *item, const struct jvalue *object)
 {
@@ -140,18 +162,11 @@ static enum err read_payload(struct request *req, struct message_input *item, co
     if (err != OK)
         return err;
 
-    /* The other encodings need a copy, which is no longer than its text. */
-    if (*encoding != PAYLOAD_UTF8 && !arena_reserve(&req->arena, payload->raw.len))
-        return fail_with_why(req, item, &req->arena.budget->refusal);
-
     if (*encoding == PAYLOAD_UTF8)
         item->message.payload = payload->string;
-    else if (*encoding == PAYLOAD_JSON)
-        /* An export escapes line ends. Its import must give the same bytes again, to be a duplicate and to fit. */
-        item->message.payload = jwrite_unescape_line_ends(jvalue_compact(payload->raw, &req->arena), &req->arena);
-    else if (!base64_decode(payload->string, &req->arena, &item->message.payload))
-        return fail_must_be(req, item, "payload", "valid base64 (RFC 4648, padded)");
-    return check_payload_size(req, item);
+    else
+        err = decode_payload(req, item, *encoding == PAYLOAD_JSON ? payload->raw : payload->string);
+    return err == OK ? check_payload_size(req, item) : err;
 }
 
 /* Reads the optional member expected_last_seq. With it, the message is stored only if that is the channel's last

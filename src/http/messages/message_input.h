@@ -29,7 +29,8 @@ static inline bool message_input_has_original(const struct message_input *item)
 }
 
 /* Parses a message from a JSON value, with its channel if with_channel. The error is returned and
- * also stored in item. Strings are borrowed from the body or are in the request's arena. */
+ * also stored in item. Strings are borrowed from the body or are in the request's arena. Overwrites the text of
+ * the payload there, and clears request_scratch. */
 enum err message_input_read_json(struct request *req, const struct jvalue *value, bool with_channel,
                                  struct message_input *item);
 /* Parses a message whose payload is the whole body, and whose other fields are in the query. The error is returned

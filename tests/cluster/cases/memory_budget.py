@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Requests at the limits of their memory, at a node that has all slots and at one that has none. The limit for all requests
-is that of a node with 256 MiB."""
+"""Requests at the limits of their memory, at a node that has all slots and at one that has none. The limit for all
+requests is that of a node with 256 MiB."""
 import contextlib
 import http.client
 import json
@@ -55,12 +55,19 @@ def refuses_what_exceeds_the_budget(node):
     equal(node.ask("GET", room).json["last_seq"], 0, "the last seq after refused batches")
 
 
-def accepts_the_largest_batch_with_escapes(node):
-    body = {"messages": [{"payload": "x" * 8100 + "\n", "from_uid": "ann"}] * 1024}
-    reply = node.ask("POST", "/v1/channels/2/accepted/messages:batch", body, expect=200)
-    equal(reply.json["ok_count"], 1024, "the stored messages")
-    newest = node.ask("GET", "/v1/channels/2/accepted/messages?limit=1").json["messages"][0]
-    equal({name: newest[name] for name in ("payload", "from_uid")}, body["messages"][-1], "the last message")
+def accepts_the_largest_batches_with_escapes(node):
+    room = "/v1/channels/2/accepted"
+    for encoding, payload in (
+        ("utf8", "x" * 8000 + "\n"),
+        ("base64", "AAA/" + "A" * 8000),
+        ("json", ["\u2028", "x" * 8000]),
+    ):
+        message = {"payload": payload, "payload_encoding": encoding, "from_uid": "ann"}
+        body = json.dumps({"messages": [message] * 1024}).replace("/", "\\/")
+        reply = node.ask("POST", room + "/messages:batch", body.encode(), JSON, expect=200)
+        equal(reply.json["ok_count"], 1024, f"the stored messages in {encoding}")
+        newest = node.ask("GET", room + "/messages?limit=1").json["messages"][0]
+        equal({name: newest[name] for name in message}, message, "the last message")
 
 
 def streams_pause_and_continue(node):
@@ -108,6 +115,6 @@ def run(context):
 
     for node in (holder, other):
         refuses_what_exceeds_the_budget(node)
-        accepts_the_largest_batch_with_escapes(node)
+        accepts_the_largest_batches_with_escapes(node)
         streams_pause_and_continue(node)
         reads_many_slots_with_large_answers(node)
