@@ -297,7 +297,7 @@ static void set_hold(struct request *req)
     } else {
         /* The hold records the first revision of the list that has it, which is the one proposed here. */
         state->hold.revision = state->update.all.revision + 1;
-        *holds = holds_with(holds, &state->hold, &req->arena);
+        *holds = holds_with(holds, &state->hold, request_scratch(req));
         rules_update_propose(req);
     }
 }
@@ -394,7 +394,7 @@ static void lift_hold(struct request *req)
     } else if (state->is_dry_run) {
         rules_update_dry_run(req, &(struct msg_rules_query){.hold_to_lift = state->hold.name}, reply_expiring_counts);
     } else {
-        *holds = holds_without(holds, at, &req->arena);
+        *holds = holds_without(holds, at, request_scratch(req));
         rules_update_propose(req);
     }
 }

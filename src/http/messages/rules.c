@@ -154,7 +154,7 @@ static enum err check_room_for_rule(struct request *req, const struct retention_
 static void change_list(struct request *req, struct rules_request *state, uint32_t at, bool removes_old)
 {
     struct retention_rules *all = &state->update.all;
-    struct retention_rule *items = arena_alloc(&req->arena, (all->count + 1) * sizeof(*items));
+    struct retention_rule *items = arena_alloc(request_scratch(req), (all->count + 1) * sizeof(*items));
     uint32_t count = 0;
     uint32_t rest_start = removes_old ? at + 1 : at;
     for (uint32_t i = 0; i < at; i++)

@@ -36,6 +36,10 @@ static void continue_after_read(struct request *req)
 /* Reads the rules from slot 0, with the query that rules_update_begin has added. */
 static void read_rules(struct request *req)
 {
+    /* Free the rules of an attempt that has lost against another request. */
+    request_free_answers(req);
+    arena_done(request_scratch(req));
+
     request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, continue_after_read);
 }

@@ -35,14 +35,12 @@ static void drop_ranges_through(struct delete_parts *parts, uint64_t through_seq
         parts->remaining->start = through_seq + 1;
 }
 
-/* Appends log_index to parts->log_indexes. Memory in an arena cannot grow, so the array is copied. */
 static void add_log_index(struct request *req, struct delete_parts *parts, uint64_t log_index)
 {
-    uint64_t *indexes = arena_alloc(&req->arena, (parts->log_indexes_count + 1) * sizeof(*indexes));
-    if (parts->log_indexes_count > 0)
-        memcpy(indexes, parts->log_indexes, parts->log_indexes_count * sizeof(*indexes));
-    indexes[parts->log_indexes_count++] = log_index;
-    parts->log_indexes = indexes;
+    if (parts->log_indexes_count == parts->log_indexes_capacity)
+        parts->log_indexes = arena_grow(&req->arena, parts->log_indexes, parts->log_indexes_count,
+                                        &parts->log_indexes_capacity, sizeof(log_index));
+    parts->log_indexes[parts->log_indexes_count++] = log_index;
 }
 
 /* Runs when the command for one part has ended. If ranges are left to delete, sends the next part after a pause. After

@@ -24,7 +24,7 @@ struct delete_parts {
     struct range *remaining; /* the ranges that are not known to be deleted yet */
     uint32_t remaining_count;
     uint64_t *log_indexes; /* the log index of each part that has written a record to the delete log */
-    uint32_t log_indexes_count;
+    uint32_t log_indexes_count, log_indexes_capacity;
     uint64_t deleted_count, already_deleted;
     uint64_t sent_ms;         /* when the last command was sent */
     request_handler *on_done; /* the caller's next handler */

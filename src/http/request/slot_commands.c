@@ -148,7 +148,9 @@ static enum err reserve_group_memory(struct request *req, const struct command *
 
     uint32_t max_group_size = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
     *ret_group_size = (uint32_t)MIN(max_group_size, MAX(HTTP_COMMAND_BYTES_AT_ONCE / command_bytes, 1));
-    return request_reserve(req, *ret_group_size * command_bytes, why);
+    uint64_t calls_bytes = *ret_group_size * sizeof(struct node_call);
+    uint64_t commands_bytes = *ret_group_size * command_bytes;
+    return request_reserve(req, calls_bytes + commands_bytes, why);
 }
 
 enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why)

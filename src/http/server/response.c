@@ -90,13 +90,16 @@ static struct bytes body_of(const struct exchange *ex)
     return ex->static_body.len > 0 ? ex->static_body : buf_bytes(&ex->req.out);
 }
 
-/* Indents a JSON reply, if the client has asked for that with `?pretty`. */
+/* Indents a JSON reply, if the client has asked for that with `?pretty`. That needs a copy, so a huge reply stays as
+ * it is. */
 static void indent_reply(struct exchange *ex)
 {
     enum { INDENTATION_USUAL_BYTES = 1024 };
     struct buf indented = {.budget = &ex->budget};
     bool is_json = ex->req.media == MEDIA_JSON || ex->req.media == MEDIA_PROBLEM;
-    if (!ex->is_pretty || !is_json || !buf_try_reserve(&indented, body_of(ex).len + INDENTATION_USUAL_BYTES))
+    if (!ex->is_pretty || !is_json || body_of(ex).len > 4 * HTTP_REPLY_MAX_BYTES)
+        return;
+    if (!buf_try_reserve(&indented, body_of(ex).len + INDENTATION_USUAL_BYTES))
         return;
 
     jvalue_append_pretty(&indented, body_of(ex));
@@ -131,6 +134,10 @@ void response_run_handler(struct exchange *ex, request_handler *handler)
         jwrite_escape_line_ends(&ex->req.out, /* start */ 0);
     if (budget_has_refused(&ex->budget))
         refuse_instead(ex, &ex->budget.refusal);
+
+    struct why why;
+    if (ex->has_written && ex->wants_to_wait && inflight_cover_wait(ex, &why) != OK)
+        refuse_instead(ex, &why);
 }
 
 /* Records that len more bytes were passed to the library, and gives the client more time for them. */
@@ -164,10 +171,12 @@ static ssize_t read_reply(void *cls, uint64_t offset, char *to, size_t max)
 /* Lets a stream write its next part. If the last part lacked memory, the stream first pauses until it gets as much. */
 static enum stream_next write_part_or_pause(struct exchange *ex)
 {
-    /* The answers of calls must not wait, because their messages could be deleted meanwhile. At shutdown, the stream
-     * must be able to end. */
-    bool may_pause =
-        ex->remote_answers_bytes == 0 && !budget_has_refused(&ex->budget) && !http_is_stopping(ex->req.http);
+    /* What calls have answered or confirmed must be used at once, because messages could be deleted meanwhile. At
+     * shutdown, the stream must be able to end. */
+    bool has_called = ex->wants_to_wait && ex->wake_ms == 0;
+    bool may_pause = !has_called && !http_is_stopping(ex->req.http);
+    exchange_end_wait(ex);
+
     uint64_t lacking_bytes = ex->refused_bytes - MIN(ex->refused_bytes, ex->budget.used_bytes);
     if (may_pause && !budget_reserve(&ex->budget, lacking_bytes)) {
         /* Streams have no plain sleep, so wait for changes in an empty list of channels. */
@@ -185,7 +194,6 @@ enum stream_next response_write_part(struct exchange *ex)
     struct why why;
     buf_clear(&ex->req.out);
     ex->streamed = 0;
-    exchange_end_wait(ex);
 
     /* The operator may have revoked the client's access token since the last part. Then the stream ends. A download of
      * raw bytes ends with a broken connection, so that the client does not take it for complete. */

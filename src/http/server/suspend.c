@@ -137,7 +137,8 @@ void suspend_wait(struct exchange *ex)
 {
     assert(ex->req.status == 0); /* the handler has set no reply */
 
-    inflight_settle(ex);
+    if (!ex->has_written)
+        inflight_settle(ex);
     ex->stage = REQUEST_WAITING;
 
     bool waits_for_calls = ex->wake_ms == 0; /* the other two waits always have an end time */

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A limited token stores what is most expensive to read, and then sends the worst known requests for each route to nodes
-with 256 MiB: to one that has all slots, and to one that has none. Each request comes once alone, which the test
+"""A limited token stores what is most expensive to read. It then sends the worst known requests for each route to
+nodes with 256 MiB: to one that has all slots, and to one that has none. Each request comes once alone, which the test
 measures, and then from many clients that do not read their replies.
 
 The table of the measurements is in worst_requests.md in the build folder."""
@@ -131,6 +131,7 @@ def writes():
     yield 200, "POST", "/v1/messages:batch", {
         "messages": [{**place(f"t-{n}"), "payload": [line]} for n, line in enumerate(lines)]
     }
+    yield 200, "PUT", "/v1/retention/t-NUMBER", {**MINE, "channel_prefix": "t-NUMBER" + "x" * 240, "max_messages": 9}
     yield 200, "PUT", "/v1/consumers/t-index", MINE
     yield 200, "PUT", "/v1/retention/t-rule", {**MINE, "max_messages": 1, "dry_run": True}
     yield 200, "PUT", room(RAGGED_ROOMS[0]) + "/retention", {"max_bytes": 1, "dry_run": True}
@@ -189,7 +190,8 @@ def ask_alone(nodes, method, target, body):
 
 
 def ask_in_crowd(nodes, tokens, clients, method, target, body):
-    """Returns the most private memory of a node, in MiB. Another address must be served meanwhile."""
+    """Returns the most private memory of a node, in MiB. Another address must be served meanwhile. Each client puts its
+    number in place of NUMBER."""
     node, body = nodes[-1], body or b""
     head = f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {node.token}\r\n"
     if body:
@@ -202,9 +204,9 @@ def ask_in_crowd(nodes, tokens, clients, method, target, body):
             for _ in range(min(clients, UPLOADED_MAX // len(request)))
         ]
         unanswered = select.poll()
-        for link in links:
+        for number, link in enumerate(links):
             unanswered.register(link, select.POLLIN)
-            pool.submit(link.sendall, request)
+            pool.submit(link.sendall, request.replace(b"NUMBER", b"%06d" % number))
 
         def all_have_replies():
             nonlocal peak

@@ -97,13 +97,21 @@ START_TEST(large_requests_and_one_address_leave_memory_for_others)
     ck_assert_int_eq(try_request(&greedy, CALLER_CLIENT, SMALL_BYTES + 1), ERR_BUSY);
     ck_assert_int_eq(try_request(&greedy, CALLER_CLIENT, SMALL_BYTES), OK);
 
-    /* Another address takes the rest that large requests may have. */
+    /* Even if its small requests take all that they may, another address gets memory for a large one. */
+    struct exchange *small[8];
+    for (size_t i = 0; i < ARRAY_LEN(small); i++)
+        small[i] = holding(&greedy, CALLER_CLIENT, 256 * KIB);
+    ck_assert_int_eq(try_request(&greedy, CALLER_CLIENT, HTTP_KEPT_BYTES + 1), ERR_BUSY);
     held[2] = holding(&second, CALLER_CLIENT, 4 * MIB);
+
+    /* The rest is for small requests. */
     ck_assert_int_eq(try_request(&third, CALLER_CLIENT, SMALL_BYTES + 1), ERR_BUSY);
     ck_assert_int_eq(try_request(&third, CALLER_CLIENT, SMALL_BYTES), OK);
 
     for (size_t i = 0; i < ARRAY_LEN(held); i++)
         end_request(held[i]);
+    for (size_t i = 0; i < ARRAY_LEN(small); i++)
+        end_request(small[i]);
     ck_assert_uint_eq(greedy.bytes + second.bytes + third.bytes, 0);
     stop();
 }
@@ -131,6 +139,29 @@ START_TEST(each_kind_of_caller_has_its_own_memory)
     ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, JSON, "{\"payload\":\"hi\"}"), 201);
     http->shared.inflight_bytes -= ALL_BYTES;
     end_request(anonymous);
+    stop();
+}
+END_TEST
+
+/* A handler that grows by a megabyte, and then waits. */
+static void grow_and_wait(struct request *req)
+{
+    arena_alloc(&req->arena, MIB);
+    request_yield(req, grow_and_wait);
+}
+
+START_TEST(a_request_that_has_written_cannot_grow_without_limit)
+{
+    struct address address = {0};
+    start();
+    struct exchange *ex = new_request(&address, CALLER_CLIENT);
+    ex->has_written = true;
+
+    for (int i = 0; i <= HTTP_BUDGET_BYTES / MIB && ex->req.status == 0; i++)
+        response_run_handler(ex, grow_and_wait);
+
+    ck_assert_int_eq(ex->req.status, 504);
+    end_request(ex);
     stop();
 }
 END_TEST
@@ -269,9 +300,9 @@ END_TEST
 
 Suite *suite_budget(void)
 {
-    return UNIT_SUITE("budget", 60, a_request_beyond_its_budget_is_too_large,
-                      large_requests_and_one_address_leave_memory_for_others, each_kind_of_caller_has_its_own_memory,
-                      two_event_loops_do_not_take_the_same_memory, an_upload_gets_its_memory_once_it_has_begun,
-                      a_reply_has_its_memory_until_it_is_read,
+    return UNIT_SUITE("budget", 60, a_request_that_has_written_cannot_grow_without_limit,
+                      a_request_beyond_its_budget_is_too_large, large_requests_and_one_address_leave_memory_for_others,
+                      each_kind_of_caller_has_its_own_memory, two_event_loops_do_not_take_the_same_memory,
+                      an_upload_gets_its_memory_once_it_has_begun, a_reply_has_its_memory_until_it_is_read,
                       a_request_without_memory_changes_nothing_and_returns_no_part);
 }

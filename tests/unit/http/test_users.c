@@ -169,7 +169,7 @@ static int ask_many(const char *target)
 static void leave_memory(uint64_t bytes)
 {
     static uint64_t taken_bytes;
-    uint64_t new_bytes = http->shared.options.max_inflight_bytes / 8 * 7 - bytes;
+    uint64_t new_bytes = http->shared.options.max_inflight_bytes / 16 * 15 - bytes;
     atomic_fetch_add(&http->shared.inflight_bytes, new_bytes - taken_bytes);
     taken_bytes = new_bytes;
 }

@@ -3,11 +3,11 @@
  * address.
  *
  * Neither one address nor large requests may lock out the others. So a request gets more memory only if the sums then
- * stay within these eighths of `http.max_inflight_bytes`:
+ * stay within these sixteenths of `http.max_inflight_bytes`:
  *
  *                     the request   its address   the server
- *   a small request        5             7            8
- *   a large request        5             6            7
+ *   a small request        10            13           16
+ *   a large request        10            12           15
  */
 #include "http/request/internal/inflight.h"
 
@@ -17,11 +17,11 @@
 #include "http/request/route.h"
 #include "http/request/tokens.h"
 
-enum { REQUEST_EIGHTHS = 5, ADDRESS_EIGHTHS = 6, SERVER_EIGHTHS = 7, MIB = 1024 * 1024 };
+enum { REQUEST_SIXTEENTHS = 10, ADDRESS_SIXTEENTHS = 12, SERVER_SIXTEENTHS = 15, MIB = 1024 * 1024 };
 
-static uint64_t eighth_bytes(const struct exchange *ex)
+static uint64_t sixteenth_bytes(const struct exchange *ex)
 {
-    return HTTP_TUNED(ex->req.http, max_inflight_bytes) / 8;
+    return HTTP_TUNED(ex->req.http, max_inflight_bytes) / 16;
 }
 
 /* Returns whether an operator asks for a route of operators. Its reply can grow with the number of slots. */
@@ -36,7 +36,7 @@ uint64_t inflight_request_max(const struct exchange *ex)
     if (is_administration(ex))
         return HTTP_OPERATOR_BYTES;
     uint64_t message_bytes = MAX(HTTP_TUNED(ex->req.http, max_message_bytes), MIB);
-    return MIN(HTTP_BUDGET_BYTES / MIB * message_bytes, REQUEST_EIGHTHS * eighth_bytes(ex));
+    return MIN(HTTP_BUDGET_BYTES / MIB * message_bytes, REQUEST_SIXTEENTHS * sixteenth_bytes(ex));
 }
 
 /* Adds to the sums of the server and of the address. A negative difference wraps around to the right sum. */
@@ -91,11 +91,11 @@ static enum err refuse_shared(const struct exchange *ex, const char *who, uint64
 static enum err take_for_client(struct exchange *ex, uint64_t bytes, bool is_small, struct why *why)
 {
     atomic_uint_fast64_t *of_address = &ex->address->bytes, *of_server = &ex->req.http->inflight_bytes;
-    uint64_t eighth = eighth_bytes(ex), extra_bytes = is_small ? eighth : 0;
+    uint64_t sixteenth = sixteenth_bytes(ex), extra_bytes = is_small ? sixteenth : 0;
 
-    if (!add_within(of_address, bytes, ADDRESS_EIGHTHS * eighth + extra_bytes))
+    if (!add_within(of_address, bytes, ADDRESS_SIXTEENTHS * sixteenth + extra_bytes))
         return refuse_shared(ex, "the requests of this client address", atomic_load(of_address), why);
-    if (!add_within(of_server, bytes, SERVER_EIGHTHS * eighth + extra_bytes)) {
+    if (!add_within(of_server, bytes, SERVER_SIXTEENTHS * sixteenth + extra_bytes)) {
         atomic_fetch_sub(of_address, bytes);
         return refuse_shared(ex, "requests", atomic_load(of_server), why);
     }
@@ -143,12 +143,8 @@ enum err inflight_extend(struct budget *budget, uint64_t total_bytes, struct why
     struct exchange *ex = CONTAINER_OF(budget, struct exchange, budget);
 
     /* The caller is unknown until the head is read. The library limits the head, and the server then asks again. */
-    if (ex->stage == REQUEST_NEW)
+    if (ex->stage == REQUEST_NEW || ex->has_written || ex->is_exempt)
         return OK;
-    if (ex->has_written || ex->is_exempt) {
-        set_grant(ex, total_bytes);
-        return OK;
-    }
 
     enum err err = take(ex, total_bytes, why);
     if (err == OK)
@@ -156,4 +152,18 @@ enum err inflight_extend(struct budget *budget, uint64_t total_bytes, struct why
     else
         ex->refused_bytes = total_bytes;
     return err;
+}
+
+enum err inflight_cover_wait(struct exchange *ex, struct why *why)
+{
+    /* The margin lets a write in several parts finish on a busy server. */
+    uint64_t total_bytes = MAX(ex->budget.used_bytes, ex->reserved_bytes);
+    if (total_bytes <= ex->budget.granted_bytes + HTTP_KEPT_BYTES)
+        return OK;
+
+    struct why cause;
+    if (take(ex, total_bytes, &cause) != OK)
+        return why_set(why, ERR_OUTCOME_UNKNOWN, "a part of the request may be applied, but %s", cause.text);
+    ex->budget.granted_bytes = total_bytes;
+    return OK;
 }
