@@ -71,6 +71,31 @@ void request_wait_calls(struct request *req, struct node_call *calls, uint32_t c
     next_handler = next;
 }
 
+/* The request has no budget. */
+enum err request_reserve(struct request *req, uint64_t bytes, struct why *why)
+{
+    (void)req, (void)bytes, (void)why;
+    return OK;
+}
+
+bool request_lacks_memory(const struct request *req)
+{
+    (void)req;
+    return false;
+}
+
+struct arena *request_scratch(struct request *req)
+{
+    static struct arena scratch;
+    (void)req;
+    return &scratch;
+}
+
+void request_free_body(struct request *req)
+{
+    req->body = BYTES_NONE;
+}
+
 /* ---- node ------------------------------------------------------------------------------------------ */
 static uint64_t seq_of(struct bytes payload, struct bytes client_msg_no)
 {
@@ -139,12 +164,13 @@ static uint32_t run(struct request *req, struct bytes body, enum body_form form)
                                            "expected_last_seq"};
     static struct http_shared http = {.options.max_message_bytes = 200};
     struct why why;
-    *req = (struct request){.body = body, .body_form = form, .id = "fuzzed", .route = &route, .http = &http};
+    *req = (struct request){.body_form = form, .id = "fuzzed", .route = &route, .http = &http};
     req->accepts = form == BODY_IS_NDJSON ? MEDIA_NDJSON : MEDIA_JSON;
     req->channel = (struct channel){2, bytes_of_string("room")};
     req->slot = channel_slot(req->channel, SLOTS);
     next_handler = NULL;
     arena_init(&req->arena);
+    req->body = arena_copy(&req->arena, body); /* the handler overwrites payloads */
     struct bytes query = bytes_of_string((drawn & BIT_ATOMIC) != 0 ? "atomic=true" : "");
     demand(query_parse(query, "atomic", &req->arena, &req->query, &why) == OK);
     if ((drawn & BIT_CHANNELS) != 0)
