@@ -59,7 +59,6 @@ enum {
     NODE_QUERY_PATIENCE_MS = 1000,     /* after this time without a response, a read is sent to another member */
     NODE_QUERIES_MAX = 4096,           /* open reads for other nodes; more get BUSY */
     NODE_QUERIES_MAX_BYTES = 16 << 20, /* total size of the requests of those reads; more get BUSY */
-    NODE_QUERY_BUFFER_BYTES = 2 << 20, /* one of them may run for each this many of buffer_bytes */
     /* in a call to all members, each member's request times out this much before the whole call */
     NODE_ADMIN_MARGIN_MS = 100,
     NODE_REPLICAS_WAIT_MS = 1000, /* NODE_CALL_REPLICAS waits this long for a member, then uses its last report */

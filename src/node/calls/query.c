@@ -488,7 +488,7 @@ static void remote_read_send_answers(struct node_background_job *job)
 void query_start_waiting(struct node *node)
 {
     struct calls *calls = node->calls;
-    uint64_t reading_max = MAX(node->options.buffer_bytes / NODE_QUERY_BUFFER_BYTES, 1);
+    uint32_t reading_max = background_read_lanes(node) / 2;
     LIST_EACH (item, &calls->queries_waiting) {
         struct remote_read *remote = CONTAINER_OF(item, struct remote_read, waiting_link);
         if (calls->queries_reading >= reading_max)

@@ -119,8 +119,8 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
  * the read waits for the next leader, or is refused with `text` as the reason. */
 void query_ask_another(struct group *group, struct node_call *call, const char *text);
 void query_tick(struct node *node);
-/* Gives waiting reads of other nodes to read threads. Each can need several megabytes, so a small node runs only a few
- * at once. A read also waits while its link is congested, so that answers do not crowd out the packets of Raft. */
+/* Gives waiting reads of other nodes to read threads, but leaves half of these for applying entries. A read also waits
+ * while its link is congested, so that answers do not crowd out the packets of Raft. */
 void query_start_waiting(struct node *node);
 void query_free_waiting(struct node *node);
 /* Called when the slot's leader changes while a forwarded read waits for its response. Sends the read to the new

@@ -144,6 +144,12 @@ enum node_background_lane node_background_lane(const struct node_background_job 
     return job->lane;
 }
 
+uint32_t background_read_lanes(const struct node *node)
+{
+    enum { LANES_MIN = 8, BUFFER_BYTES_PER_LANE = 1 << 20 };
+    return (uint32_t)MIN(MAX(node->options.buffer_bytes / BUFFER_BYTES_PER_LANE, LANES_MIN), NODE_READ_LANES);
+}
+
 void background_submit(struct node *node, struct node_background_job *job)
 {
     assert(job->lane < NODE_BACKGROUND_LANES);
@@ -160,7 +166,7 @@ void background_submit(struct node *node, struct node_background_job *job)
      * job stays queued. */
     enum node_background_lane lane = MIN(job->lane, (enum node_background_lane)NODE_BACKGROUND_READ);
     if (lane == NODE_BACKGROUND_READ)
-        while (lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)
+        while (lane + 1 < NODE_BACKGROUND_READ + background_read_lanes(node) && node->background->running[lane] != NULL)
             lane++;
     start_next_job(node, lane);
 }
