@@ -50,6 +50,13 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (packet->entries_count > 0 && node->kept_bytes > node->options.buffer_bytes)
         return;
 
+    /* The same holds for entries that wait to be applied. */
+    uint64_t entries_bytes = 0;
+    for (uint32_t i = 0; i < packet->entries_count; i++)
+        entries_bytes += packet->entries[i].size_bytes;
+    if (entries_bytes > 0 && !group_has_room_for(group, entries_bytes))
+        return;
+
     /* If disk space is short, only the first entries of an APPEND are accepted, or none. */
     struct raft_packet shortened; /* `accepted` points here if entries were cut off */
     const struct raft_packet *accepted = space_admit(group, packet, &shortened);

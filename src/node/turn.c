@@ -99,6 +99,9 @@ static void run_due_ticks(struct node *node)
 
     node->driver->last_tick_ms += due_ticks * node->options.tick_ms;
     tick_groups(node, (unsigned)due_ticks);
+    node->backlog_bytes = 0;
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        node->backlog_bytes += raft_backlog_bytes(node->groups[i].raft);
 
     disk_watch(node);
     flush_tick(node);

@@ -244,6 +244,7 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
  * committing as long as its followers are fast, so the driver must check this and refuse client commands.
  * raft_propose does not check it. */
 bool raft_has_backlog(const struct raft *raft);
+uint64_t raft_backlog_bytes(const struct raft *raft); /* the size of those entries */
 /* Requests a linearizable read, in any role. A later update lists the result in `reads`, with this tag. */
 enum err raft_read(struct raft *raft, uint64_t tag);
 /* Starts to transfer the leadership to a voter. Proposals are refused until the transfer ends. Returns ERR_IGNORED

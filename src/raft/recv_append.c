@@ -82,9 +82,14 @@ static void refuse_append(struct raft *raft, const struct raft_packet *request, 
 }
 
 /* log.floor is the last applied entry, so this measures the entries that are committed and not applied. */
+uint64_t raft_backlog_bytes(const struct raft *raft)
+{
+    return raft_log_bytes(&raft->log, raft->log.floor, raft->commit);
+}
+
 bool raft_has_backlog(const struct raft *raft)
 {
-    return raft_log_bytes(&raft->log, raft->log.floor, raft->commit) >= raft->options.unapplied_max_bytes;
+    return raft_backlog_bytes(raft) >= raft->options.unapplied_max_bytes;
 }
 
 /* Whether this follower is so far behind with applying that it accepts no new entries. Only committed entries count

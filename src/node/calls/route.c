@@ -17,7 +17,7 @@
 #include "node/state/clock.h"
 #include "wire/command.h"
 
-enum { OPEN_BYTES_FACTOR = 4 }; /* the commands of all open calls may take this many times buffer_bytes */
+enum { OPEN_BYTES_FACTOR = 2 }; /* the commands of all open calls may take this many times buffer_bytes */
 
 /* Stamps an encoded command with the cluster time, and proposes it. Sets *ret_pos to its position in the log. Takes
  * the caller's reference. Errors: those of raft_propose */
@@ -97,7 +97,8 @@ static bool refuse_if_unable(struct group *group, struct node_call *call)
 
     /* Limit the memory that commands take. open_bytes counts the commands whose calls have not ended. The core's
      * backlog of unapplied entries also covers the commands whose calls have timed out. */
-    if (node->calls->open_bytes > OPEN_BYTES_FACTOR * node->options.buffer_bytes || raft_has_backlog(group->raft)) {
+    if (node->calls->open_bytes > OPEN_BYTES_FACTOR * node->options.buffer_bytes || raft_has_backlog(group->raft) ||
+        !group_has_room_for(group, call->command->len)) {
         waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are waiting to be applied");
         return true;
     }

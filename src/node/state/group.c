@@ -73,6 +73,15 @@ void group_mark_stats_stale(struct group *group)
         list_append(&group->node->stats_stale, &group->stats_stale);
 }
 
+bool group_has_room_for(const struct group *group, uint64_t bytes)
+{
+    enum { BACKLOG_BUFFERS = 3 }; /* more than one slot can have */
+    const struct node *node = group->node;
+    if (node->backlog_bytes <= BACKLOG_BUFFERS * node->options.buffer_bytes)
+        return true;
+    return raft_backlog_bytes(group->raft) + bytes <= node->options.buffer_bytes / node->groups_count;
+}
+
 void group_keep_payload(struct group *group, struct blob *blob)
 {
     assert(blob != NULL);

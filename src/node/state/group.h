@@ -149,6 +149,9 @@ bool group_is_quarantined(const struct group *group);
 /* Marks the group as changed, so that stats.c copies its state for other threads again. Also updates group->has_amnesia
  * from the Raft core, at once. */
 void group_mark_stats_stale(struct group *group);
+/* Returns whether the node has memory for `bytes` of new entries in this group. The core limits only the backlog of one
+ * slot. While that of all slots is large, each may have a small share, so that slow slots do not stop the others. */
+bool group_has_room_for(const struct group *group, uint64_t bytes);
 /* Keeps a reference to a payload that was passed to the Raft core, which may return it in its next update.
  * group_release_payloads drops the references. */
 void group_keep_payload(struct group *group, struct blob *payload);

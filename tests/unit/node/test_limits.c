@@ -812,10 +812,50 @@ START_TEST(appends_are_refused_when_a_majority_has_little_free_space)
 }
 END_TEST
 
+START_TEST(the_backlog_of_all_slots_is_limited)
+{
+    enum { SLOTS = 32, BUFFER_BYTES = 64 << 10, SENDS = 60, SLOW = 3, TICK_MS = 100 };
+    static char payload[BUFFER_BYTES / 4];
+    memset(payload, 'x', sizeof(payload) - 1);
+    struct world_options options;
+    world_options_init(&options, 3, 7);
+    options.node.slot_count = SLOTS;
+    options.node.buffer_bytes = BUFFER_BYTES;
+    struct world *world = test_world_of(&options, NULL);
+    world_run(world, 5000);
+
+    /* One node cannot read, and so applies nothing. No slot gets enough to reach its own limit. */
+    machine_slow_reads(&world->machines[SLOW], 5, 1);
+    world->machines[SLOW].are_reads_stalled = true;
+    static struct test_call calls[SENDS];
+    for (int i = 0; i < SENDS; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "room-%d", i);
+        slot_id slot = channel_slot(test_channel(name), SLOTS);
+        ck_assert_int_eq(test_call_command(world, 1, &calls[i], slot, test_append(name, payload, NULL), TICK_MS), OK);
+        world_run(world, TICK_MS);
+    }
+    ck_assert_uint_gt(world_node(world, SLOW)->backlog_bytes, 3 * BUFFER_BYTES);
+    ck_assert_uint_lt(world_node(world, SLOW)->backlog_bytes, 4 * BUFFER_BYTES);
+
+    /* When it can read again, it gets the entries that it has dropped. */
+    machine_slow_reads(&world->machines[SLOW], 0, 0);
+    world->machines[SLOW].are_reads_stalled = false;
+    world_run(world, 20000);
+    for (slot_id slot = 0; slot < SLOTS; slot++)
+        ck_assert_uint_eq(node_applied_index(world_node(world, SLOW), slot),
+                          node_applied_index(world_node(world, 1), slot));
+
+    for (int i = 0; i < SENDS; i++)
+        test_call_done(&calls[i]);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_limits(void)
 {
-    return UNIT_SUITE("limits", 60, a_full_queue_refuses_commands, commands_in_progress_count_towards_the_limit,
-                      fewer_commands_are_accepted_while_they_take_long,
+    return UNIT_SUITE("limits", 60, the_backlog_of_all_slots_is_limited, a_full_queue_refuses_commands,
+                      commands_in_progress_count_towards_the_limit, fewer_commands_are_accepted_while_they_take_long,
                       a_command_that_meets_its_deadline_has_an_unknown_outcome, a_call_after_its_deadline_is_refused,
                       too_many_uncommitted_bytes_are_refused, a_full_disk_refuses_appends_and_takes_deletes,
                       a_failed_sync_stops_the_node, a_failed_read_during_apply_stops_the_node,
