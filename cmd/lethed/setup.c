@@ -104,6 +104,7 @@ struct node_options setup_node(const struct config *config, const struct node_me
 
     /* Set the fields that the macro does not cover. A node that runs alone does not listen for other nodes. */
     options.buffer_bytes = config->buffer_bytes;
+    options.read_threads_max = config->read_threads_max;
     options.store_threads = config->store_threads;
     options.members = members;
     options.members_count = (uint32_t)config->members_count;
@@ -123,6 +124,7 @@ struct http_options setup_http(const struct config *config)
     struct http_options options;
     http_options_init(&options);
     CONFIG_TABLE(CONFIG_SKIP, COPY, CONFIG_SKIP) /* copies each option of the server to the field of the same name */
+    options.read_threads_max = config->read_threads_max;
     return options;
 }
 

@@ -41,6 +41,7 @@ struct config {
     size_t members_count;
     /* This field and store_threads are derived from the machine's size (machine.c); see struct node_options. */
     uint64_t buffer_bytes;
+    uint32_t read_threads_max; /* for the node, and as many for the HTTP server */
     uint32_t store_threads;
     struct config_list warnings; /* one sentence each */
     char *file;                  /* owned; path of the configuration file, or NULL */

@@ -12,6 +12,9 @@ enum {
     CONNECTION_BYTES = 32 << 10, /* memory to allow for each HTTP connection */
     /* Memory to allow for each thread. A thread can hold a few large requests or blocks that no other limit counts. */
     THREAD_MEMORY_BYTES = 256 << 20,
+    BASE_MEMORY_BYTES = 128 << 20, /* what even the smallest node needs besides its readers */
+    MEMORY_PER_READ_THREAD_BYTES = 64 << 20,
+    READ_THREADS_LEAST = 2,
     HTTP_THREADS_MOST = 32,
     STORE_THREADS_LEAST = 2,
     STORE_THREADS_MOST = 8,
@@ -49,6 +52,12 @@ void config_fit_machine(struct config *config, struct process_limits limits)
      * threads here, and the HTTP server gets as many in fit_http_defaults. */
     uint64_t affordable_threads = MIN(limits.processors / 2, machine_bytes / THREAD_MEMORY_BYTES);
     config->store_threads = (uint32_t)clamp(affordable_threads, STORE_THREADS_LEAST, STORE_THREADS_MOST);
+
+    /* An iterator of RocksDB holds a block of each sorted run, and a block can be as large as a message. No budget counts
+     * that memory, so the number of readers must limit it. */
+    uint64_t spare_bytes = machine_bytes - MIN(machine_bytes, BASE_MEMORY_BYTES);
+    config->read_threads_max =
+        (uint32_t)clamp(spare_bytes / MEMORY_PER_READ_THREAD_BYTES, READ_THREADS_LEAST, UINT32_MAX);
 
     /* A write passes through several buffers, and each of them may grow to this size. */
     config->buffer_bytes = clamp(machine_bytes / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);

@@ -84,7 +84,7 @@ MUST_USE enum err config_flags_load(struct config *config, int argc, char *const
  * configuration: fills config->members, derives this node's name and addresses, and adds warnings. */
 MUST_USE enum err config_rules_check(struct config *config, struct why *why);
 /* Derives thread counts and memory limits from the size of the machine. Those that are also options keep a value that
- * the operator has set. store_threads and buffer_bytes are not options. */
+ * the operator has set. store_threads, read_threads_max and buffer_bytes are not options. */
 void config_fit_machine(struct config *config, struct process_limits limits);
 
 #endif

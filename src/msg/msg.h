@@ -25,7 +25,7 @@ struct msg_options {
     struct store *store; /* borrowed */
     uint32_t slot_count;
     uint64_t memory_bytes;    /* for the caches of channels, users and dedup ids; 0: 64 MiB */
-    uint32_t recent_changes;  /* changes kept in memory for readers, in all slots together; 0: 131,072 */
+    uint32_t recent_changes;  /* changes kept in memory for readers, in all slots together; 0: follows memory_bytes */
     uint64_t batch_max_bytes; /* the open batch is written above this size; 0: 4 MiB */
 };
 

@@ -21,7 +21,7 @@
 #include "base/alloc.h"
 #include "base/check.h"
 
-enum { DEFAULT_CAPACITY = 131072, RING_MIN = 4 };
+enum { RING_MIN = 4 };
 
 struct change_ring {
     pthread_mutex_t lock;
@@ -77,7 +77,7 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
 {
     struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct change_ring));
     recent->slot_count = slot_count;
-    recent->ring_capacity = MAX((capacity != 0 ? capacity : DEFAULT_CAPACITY) / slot_count, RING_MIN);
+    recent->ring_capacity = MAX(capacity / slot_count, RING_MIN);
 
     for (uint32_t i = 0; i < slot_count; i++) {
         int error = pthread_mutex_init(&recent->rings[i].lock, NULL);

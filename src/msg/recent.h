@@ -22,8 +22,7 @@ struct recent_change {
     uint16_t count;    /* of messages; 0: a delete, or the channel was forgotten */
 };
 
-/* Creates an empty ring for each slot. `capacity` is the number of changes to keep in all slots together; 0 selects the
- * default, 131,072. */
+/* Creates an empty ring for each slot. `capacity` is the number of changes to keep in all slots together. */
 struct recent *recent_new(uint32_t slot_count, uint32_t capacity);
 void recent_free(struct recent *recent);
 

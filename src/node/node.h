@@ -45,6 +45,7 @@ struct node_options {
      * applied, and the newest entries that are kept in memory. The commands of open calls may use four times as much;
      * further commands get BUSY. */
     uint64_t buffer_bytes;
+    uint32_t read_threads_max;   /* at least 2 */
     uint32_t store_threads;      /* threads for flushes and compactions */
     uint32_t catchup_chunk_rows; /* rows per catch-up chunk; 0: as many as fit. Only tests set it */
     /* How long this node keeps a replica after its slot has moved to other nodes; 10 s by default */

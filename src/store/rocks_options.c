@@ -286,6 +286,14 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
                               .overlap_bytes = OVERLAP_BYTES};
     ret->column_families[ROCKS_DEFAULT] = column_family_new(ret, write_buffer_bytes, ret->levels_for_writes);
 
+    /* An iterator holds a block of each file in level 0, and with the largest messages a block has a megabyte. If those
+     * would overflow the cache, allow fewer files. */
+    enum { FEW_FILES_TO_SLOW = LEVEL0_FILES + 3, FEW_FILES_TO_STOP = LEVEL0_FILES + 6 };
+    if (options->block_cache_bytes >> 20 < LEVEL0_FILES + LEVEL0_EXTRA_FILES_TO_STOP) {
+        rocksdb_options_set_level0_slowdown_writes_trigger(ret->column_families[ROCKS_DEFAULT], FEW_FILES_TO_SLOW);
+        rocksdb_options_set_level0_stop_writes_trigger(ret->column_families[ROCKS_DEFAULT], FEW_FILES_TO_STOP);
+    }
+
     struct rocks_levels small_levels = ret->levels_for_writes;
     small_levels.base_bytes = DELETE_LOG_BASE_BYTES;
     ret->column_families[ROCKS_DELETE_LOG] = column_family_new(ret, options->memtable_bytes / 12, small_levels);

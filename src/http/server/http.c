@@ -177,8 +177,9 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     if (err == OK)
         err = worker_start(&http->cpu_workers, /* thread name */ "work", (options->threads + 1) / 2);
     if (err == OK)
-        err = worker_start(&http->read_threads, /* thread name */ "page",
-                           MIN(options->threads * HTTP_READ_THREADS, WORKER_THREADS_MAX));
+        err =
+            worker_start(&http->read_threads, /* thread name */ "page",
+                         MIN(MIN(options->threads * HTTP_READ_THREADS, options->read_threads_max), WORKER_THREADS_MAX));
     for (uint32_t i = 0; err == OK && i < options->threads; i++) {
         char name[THREAD_NAME_SIZE];
         snprintf(name, sizeof(name), "http-%u", i);

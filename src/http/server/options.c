@@ -10,8 +10,8 @@ void http_options_init(struct http_options *options)
 {
     *options = (struct http_options)
     {
-        .header_timeout_ms = 10000, .body_timeout_ms = 30000, .reply_timeout_ms = 30000, .idle_timeout_ms = 120000,
-        CONFIG_TABLE(CONFIG_SKIP, CONFIG_INIT, CONFIG_SKIP)
+        .read_threads_max = UINT32_MAX, .header_timeout_ms = 10000, .body_timeout_ms = 30000, .reply_timeout_ms = 30000,
+        .idle_timeout_ms = 120000, CONFIG_TABLE(CONFIG_SKIP, CONFIG_INIT, CONFIG_SKIP)
     };
 }
 

@@ -52,7 +52,10 @@ struct msg *msg_new(const struct msg_options *options)
     msg->batch = store_batch_new(msg->store);
     msg->batch_no = 1; /* not 0, which a head has if no batch has changed it */
 
-    msg->recent = recent_new(msg->slot_count, options->recent_changes);
+    /* A recent change has a copy of its channel's id, and so takes up to 330 bytes. */
+    enum { RECENT_MIN = 32768, RECENT_MAX = 131072, MEMORY_PER_RECENT_BYTES = 512 };
+    uint32_t recent_changes = (uint32_t)MIN(MAX(memory_bytes / MEMORY_PER_RECENT_BYTES, RECENT_MIN), RECENT_MAX);
+    msg->recent = recent_new(msg->slot_count, options->recent_changes != 0 ? options->recent_changes : recent_changes);
 
     /* ids_key is the key for hashing ids that clients choose. It must be secret, or a client could choose ids that
      * collide. So take it from starts[0], the random bytes that the node draws each time it starts. */

@@ -146,8 +146,7 @@ enum node_background_lane node_background_lane(const struct node_background_job 
 
 uint32_t background_read_lanes(const struct node *node)
 {
-    enum { LANES_MIN = 8, BUFFER_BYTES_PER_LANE = 1 << 20 };
-    return (uint32_t)MIN(MAX(node->options.buffer_bytes / BUFFER_BYTES_PER_LANE, LANES_MIN), NODE_READ_LANES);
+    return MIN(node->options.read_threads_max, (uint32_t)NODE_READ_LANES);
 }
 
 void background_submit(struct node *node, struct node_background_job *job)

@@ -23,8 +23,7 @@ struct node_background_job {
 
 void background_new(struct node *node);
 void background_free(struct node *node); /* calls `forget` for each queued job */
-/* Returns how many read lanes the node uses. Any read can meet the largest messages, and then needs several megabytes. So
- * the number follows the node's memory. */
+/* Returns how many of the read lanes this node uses. */
 uint32_t background_read_lanes(const struct node *node);
 /* Queues the job for its lane, and starts it if the lane is free. The job must stay allocated until job->done is
  * called, or job->forget if the node stops first. */

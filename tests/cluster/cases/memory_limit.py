@@ -185,7 +185,35 @@ def large_messages(context):
     cluster.close()
 
 
+def small_writes_behind_large_messages(context):
+    """A write to a channel that is not in the cache reads its newest message, and so does a list of channels."""
+    cluster = limited_cluster(context, 1, 64)
+    node, text = cluster.nodes[0], os.urandom(500).hex() * 1000
+
+    def send_to_each(names):
+        messages = [{"channel_type": 2, "channel_id": name, "payload": ""} for name in names]
+        node.insist("POST", "/v1/messages:batch", {"messages": messages}, expect=200)
+
+    rooms = [f"large-{n}" for n in range(600)]
+    for room in rooms:
+        node.insist("POST", f"/v1/channels/2/{room}/messages", {"payload": text}, expect=201)
+    for batch in range(60):  # evicts the rooms
+        send_to_each(f"{batch}-{n:0200}" for n in range(1000))
+    send_to_each(rooms[:400])
+
+    # Large sends pile up tables, and each reader holds a block of each table.
+    large = json.dumps({"payload": os.urandom(500000).hex()}).encode()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        lists = pool.submit(
+            crowd, context, [node], "lists", "GET", lambda n: f"/v1/channels?channel_prefix=large-5{n % 10}"
+        )
+        crowd(context, [node], "sends beside them", "POST", lambda n: ROOMS[n] + "/messages", large, JSON)
+        lists.result()
+    cluster.close()
+
+
 def run(context):
+    small_writes_behind_large_messages(context)
     large_jobs(context, 1, 256)
     large_jobs(context, 3, 64)
     large_messages(context)

@@ -28,11 +28,11 @@ START_TEST(test_defaults_follow_the_machine)
 {
     static const struct {
         struct process_limits limits;
-        uint64_t threads, store_threads, caches_mib, inflight_mib, buffer_mib, connections;
-    } machines[] = {{{256 * CONFIG_MIB, 64}, 2, 2, 64, 32, 8, 1024},
-                    {{CONFIG_GIB, 1}, 2, 2, 256, 128, 32, 4096},
-                    {{16 * CONFIG_GIB, 12}, 6, 6, 4096, 512, 64, 16000},
-                    {{64 * CONFIG_GIB, 256}, 32, 8, 16384, 512, 64, 16000}};
+        uint64_t threads, store_threads, caches_mib, inflight_mib, buffer_mib, connections, read_threads;
+    } machines[] = {{{256 * CONFIG_MIB, 64}, 2, 2, 64, 32, 8, 1024, 2},
+                    {{CONFIG_GIB, 1}, 2, 2, 256, 128, 32, 4096, 14},
+                    {{16 * CONFIG_GIB, 12}, 6, 6, 4096, 512, 64, 16000, 254},
+                    {{64 * CONFIG_GIB, 256}, 32, 8, 16384, 512, 64, 16000, 1022}};
     for (size_t i = 0; i < ARRAY_LEN(machines); i++) {
         struct config config = {0};
         config_table_set_defaults(&config);
@@ -43,6 +43,7 @@ START_TEST(test_defaults_follow_the_machine)
         ck_assert_uint_eq(config.max_inflight_bytes >> 20, machines[i].inflight_mib);
         ck_assert_uint_eq(config.buffer_bytes >> 20, machines[i].buffer_mib);
         ck_assert_uint_eq(config.max_connections, machines[i].connections);
+        ck_assert_uint_eq(config.read_threads_max, machines[i].read_threads);
         config_done(&config);
     }
     struct load load = load_with("http: {threads: 1, max_inflight_bytes: 1GiB}", NULL, NULL);
