@@ -39,13 +39,16 @@ int wukong_write_problem(struct buf *out, enum err err, const struct why *why)
     return status;
 }
 
+/* Returns whether an unsupported member is null, or has the empty value of its type. */
 static bool is_unused(const struct jvalue *member)
 {
-    if (member->kind == JVALUE_NUMBER)
-        return member->is_integer && member->integer == 0;
-    if (member->kind == JVALUE_STRING)
-        return member->string.len == 0;
-    return member->kind == JVALUE_NULL || (member->kind == JVALUE_ARRAY && member->count == 0);
+    if (member->kind == JVALUE_NULL)
+        return true;
+    if (words_has("subscribers", member->key))
+        return member->kind == JVALUE_ARRAY && member->count == 0;
+    if (words_has("tag_key stream_no event_summary_mode", member->key))
+        return member->kind == JVALUE_STRING && member->string.len == 0;
+    return member->kind == JVALUE_NUMBER && member->is_integer && member->integer == 0;
 }
 
 enum err wukong_check_members(const struct request *req, const struct jvalue *object, const char *allowed,

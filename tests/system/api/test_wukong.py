@@ -263,6 +263,8 @@ def test_what_is_not_imitated_is_refused(daemon):
     # Clients also send the members that they do not use.
     for unused in {"subscribers": None, "header": None}, {"subscribers": [], "stream_no": "", "is_stream": 0}:
         client.post("/message/send", {**good, **unused}, expect=200)
+    for of_wrong_type in {"subscribers": ""}, {"stream_no": 0}, {"is_stream": []}:
+        refused(client, "/message/send", {**good, **of_wrong_type})
 
 
 def test_no_conversation_is_mistaken_for_another(daemon):
