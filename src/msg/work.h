@@ -12,7 +12,7 @@ enum {
     /* APPEND, DELETE: the payloads of the stored messages that it reads. An APPEND above this stores nothing */
     WORK_PAYLOAD_BYTES = 32 << 20,
     WORK_DELETE_STEPS = 10000,  /* the deleted ranges that it visits, and 10 for each range with messages */
-    WORK_DELETE_ROWS = 10000,   /* the tombstones of its messages, and the index rows of its record */
+    WORK_DELETE_ROWS = 10000,   /* store_removal_cost of its messages, and the index rows of its record */
     WORK_DELETE_EDITS = 5000,   /* the edited messages that it removes */
     WORK_FLOOR_BYTES = 3 << 20, /* store_delete_record_bytes of the records that it passes */
     WORK_FLOOR_JOBS = 500,      /* the ended jobs that it passes */

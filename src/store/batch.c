@@ -266,13 +266,23 @@ static void remove_seqs_as_range(struct store_batch *batch, enum store_family fa
     store_batch_remove_range(batch, family, &key, &after);
 }
 
+bool store_is_long_range(struct range seqs)
+{
+    return seqs.end - seqs.start >= POINT_DELETES_MAX - 1; /* the number of seqs could overflow */
+}
+
+uint32_t store_removal_cost(struct range seqs)
+{
+    return store_is_long_range(seqs) ? POINT_DELETES_MAX : (uint32_t)(seqs.end - seqs.start + 1);
+}
+
 void store_remove_messages(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start,
                            uint64_t end)
 {
     assert(start <= end);
 
     /* A range tombstone slows down reads, so use one only for POINT_DELETES_MAX messages or more. */
-    if (end - start >= POINT_DELETES_MAX - 1) { /* the range has end - start + 1 seqs */
+    if (store_is_long_range((struct range){start, end})) {
         remove_seqs_as_range(batch, STORE_MESSAGES, slot, channel, start, end);
         return;
     }
@@ -308,19 +318,29 @@ void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_put(batch, STORE_DELETED, &key);
 }
 
-void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const uint64_t *starts,
-                          size_t count)
+void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start)
 {
-    /* A range tombstone slows down reads, so use one only for POINT_DELETES_MAX rows or more. */
-    if (count >= POINT_DELETES_MAX) {
-        remove_seqs_as_range(batch, STORE_DELETED, slot, channel, starts[0], starts[count - 1]);
-        return;
-    }
+    struct store_key key;
+    key_channel_seq(&key, slot, channel, start);
+    store_batch_remove(batch, STORE_DELETED, &key);
+}
 
-    for (size_t i = 0; i < count; i++) {
-        struct store_key key;
-        key_channel_seq(&key, slot, channel, starts[i]);
-        store_batch_remove(batch, STORE_DELETED, &key);
+void store_remove_all_deleted(struct store_batch *batch, uint32_t slot, struct channel channel,
+                              const struct range *ranges, size_t count)
+{
+    /* Each pass removes the short ranges [first, end), and the long one after them. */
+    for (size_t first = 0, end; first < count; first = end + 1) {
+        end = first;
+        while (end < count && !store_is_long_range(ranges[end]))
+            end++;
+
+        if (end - first >= POINT_DELETES_MAX)
+            remove_seqs_as_range(batch, STORE_DELETED, slot, channel, ranges[first].start, ranges[end - 1].start);
+        else
+            for (size_t i = first; i < end; i++)
+                store_remove_deleted(batch, slot, channel, ranges[i].start);
+        if (end < count)
+            store_remove_deleted(batch, slot, channel, ranges[end].start);
     }
 }
 

@@ -126,11 +126,9 @@ uint64_t store_delete_record_bytes(const struct row_delete_record *row)
            origin->request_id.len + origin->operator_name.len + origin->reason.len;
 }
 
-uint64_t store_count_range_rows(struct range range, bool has_messages)
+uint64_t store_count_range_blocks(struct range range)
 {
     uint64_t seqs = range.end - range.start + 1, count = 0;
-    if (has_messages) /* as store_remove_messages */
-        count = seqs < POINT_DELETES_MAX ? seqs : 1;
     for (uint64_t done = 0; done < seqs; count++)
         done += UINT64_C(1) << largest_level(range.start + done, seqs - done);
     return count;

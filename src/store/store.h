@@ -241,7 +241,12 @@ void store_put_peer(struct store_batch *batch, uint64_t node_id, const struct ro
 void store_put_applied(struct store_batch *batch, uint32_t slot, const struct row_applied *row);
 void store_put_message(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
                        const struct row_message *row);
-/* Removes the messages with seqs in [start, end]. */
+/* Whether a range of seqs is long enough for a range tombstone. Such tombstones must not overlap: RocksDB splits n
+ * nested ones into n * n pieces, in memory. Each lies within a long deleted range, so no removal may span one. */
+bool store_is_long_range(struct range seqs);
+/* Returns the cost of store_remove_messages in rows: one for each seq, or 100 for a range tombstone. */
+uint32_t store_removal_cost(struct range seqs);
+/* Removes the messages with seqs in [start, end]. Leave out the long ranges that are deleted already. */
 void store_remove_messages(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start,
                            uint64_t end);
 /* Updates the index of edited messages. A caller that writes or removes an edited message must call store_put_edit
@@ -252,10 +257,11 @@ void store_remove_edit(struct store_batch *batch, uint32_t slot, struct channel 
 void store_put_channel(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_channel *row);
 void store_remove_channel(struct store_batch *batch, uint32_t slot, struct channel channel); /* the metadata row only */
 void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_deleted *row);
-/* Removes the deleted ranges that begin at `starts`. The array must be ascending, and must include every stored
- * range between its first and last element, because the function may remove that whole span at once. */
-void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const uint64_t *starts,
-                          size_t count);
+void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start);
+/* Removes deleted ranges that are merged into one. The array must be ascending, and must include every stored range
+ * between its first and last element, because the function may remove that whole span at once. */
+void store_remove_all_deleted(struct store_batch *batch, uint32_t slot, struct channel channel,
+                              const struct range *ranges, size_t count);
 
 /* Writes a delete record, and its rows in the index by channel and the index by seq. */
 void store_put_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row);
@@ -416,8 +422,7 @@ uint64_t store_count_delete_blocks(const struct row_delete_record *row); /* rows
 /* Returns about how much memory it takes to write or remove a record with its index rows. That can be a thousand times
  * the size of the record. Replicas must agree on the result (msg/work.h). */
 uint64_t store_delete_record_bytes(const struct row_delete_record *row);
-/* Returns the most rows that the delete of a range writes for its messages and for the index by seq. */
-uint64_t store_count_range_rows(struct range range, bool has_messages);
+uint64_t store_count_range_blocks(struct range range); /* the most rows that a range has in the index by seq */
 /* The index of edited messages, for the seqs in [from, to]. */
 struct store_iter *store_iter_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct channel channel, uint64_t from, uint64_t to);

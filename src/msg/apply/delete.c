@@ -74,13 +74,13 @@ struct removal {
     /* The command's ranges, joined where they touch. They are cut off at the last seq, and where the steps run out. */
     struct range *ranges;
     uint32_t ranges_count;
-    struct range *live; /* those of `ranges` that still have messages */
-    uint32_t live_count;
+    struct range *live; /* the parts of `ranges` whose message rows must be removed */
+    uint32_t live_count, live_capacity;
     struct row_deleted *merged; /* the deleted ranges to store */
     uint32_t merged_count;
 
     /* The stored deleted ranges that `merged` replaces. */
-    uint64_t *replaced_starts;
+    struct range *replaced;
     uint32_t replaced_count, replaced_capacity;
     struct hash128 replaced_rows_hash; /* the sum of their row_deleted_hash */
     struct totals replaced_totals;     /* size and hash of the messages that those ranges once held */
@@ -249,13 +249,32 @@ static void plan_to_replace(struct msg *msg, const struct head *head, const stru
                             struct removal *removal)
 {
     if (removal->replaced_count == removal->replaced_capacity)
-        removal->replaced_starts = arena_grow(&msg->arena, removal->replaced_starts, removal->replaced_count,
-                                              &removal->replaced_capacity, sizeof(*removal->replaced_starts));
-    removal->replaced_starts[removal->replaced_count++] = old->start;
+        removal->replaced = arena_grow(&msg->arena, removal->replaced, removal->replaced_count,
+                                       &removal->replaced_capacity, sizeof(*removal->replaced));
+    removal->replaced[removal->replaced_count++] = (struct range){old->start, old->end};
 
     removal->replaced_rows_hash =
         hash128_add(removal->replaced_rows_hash, row_deleted_hash(head->slot, head->channel, old));
     add_totals(&removal->replaced_totals, old);
+}
+
+/* Adds the seqs to those whose message rows the delete will remove. Does nothing if the range is empty. */
+static void plan_to_remove(struct msg *msg, struct range seqs, struct removal *removal)
+{
+    if (seqs.start > seqs.end)
+        return;
+
+    if (removal->live_count == removal->live_capacity)
+        removal->live = arena_grow(&msg->arena, removal->live, removal->live_count, &removal->live_capacity,
+                                   sizeof(*removal->live));
+    removal->live[removal->live_count++] = seqs;
+    removal->rows += store_removal_cost(seqs);
+}
+
+static bool has_budget(const struct removal *removal)
+{
+    return removal->steps < WORK_DELETE_STEPS && removal->rows < WORK_DELETE_ROWS &&
+           removal->payload_bytes < WORK_PAYLOAD_BYTES;
 }
 
 /* Extends a new deleted range over a neighbour, which overlaps or touches it. An edge that comes from the neighbour
@@ -276,9 +295,9 @@ static void absorb(struct merge *merge, const struct row_deleted *neighbour)
 
 /* Plans the delete of *range, in which at least one message still exists. Merges *range with all deleted ranges that it
  * overlaps or touches, and adds the result to removal->merged. For example, if 3-4 and 8-12 are deleted, the range 5-9
- * gives 3-12. Adds *range itself to removal->live, the ranges whose message rows must be removed.
+ * gives 3-12. Adds *range itself to removal->live, without the long deleted ranges in it (store_is_long_range).
  *
- * `stored` iterates over the stored deleted ranges. Lowers range->end if the command reaches WORK_DELETE_STEPS. */
+ * `stored` iterates over the stored deleted ranges. Lowers range->end if the command uses up a budget. */
 static enum err merge_range(struct msg *msg, const struct head *head, struct range *range,
                             struct deleted_ranges *stored, struct removal *removal, struct why *why)
 {
@@ -293,7 +312,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
      * and 3-4 was deleted before. The call for 1-2 has planned 1-4. The call for 5-9 takes 1-4 out of the plan and
      * absorbs it. */
     uint64_t planned_end = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
-    uint64_t already_deleted = 0;
+    uint64_t already_deleted = 0, live_start = range->start;
     if (removal->merged_count > 0 && planned_end + 1 >= range->start)
         absorb(&merge, &removal->merged[--removal->merged_count]);
 
@@ -301,13 +320,18 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     bool has_old = deleted_ranges_advance_to(stored, range->start - 1);
     while (has_old && stored->current.start <= range->end + 1) {
         const struct row_deleted *old = &stored->current;
+        if (store_is_long_range((struct range){old->start, old->end})) {
+            plan_to_remove(msg, (struct range){live_start, old->start - 1}, removal);
+            live_start = old->end + 1;
+        }
+
         /* A stored range that starts at or before planned_end (3-4 above) is already planned to be replaced. */
         if (old->start > planned_end) {
             /* At the work limit, cut *range off at the end of `old`, provided that this point is inside *range. A later
              * command deletes the rest. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
-            if (removal->steps >= WORK_DELETE_STEPS && ends_inside)
+            if (!has_budget(removal) && ends_inside)
                 range->end = merge.row.end = old->end;
             plan_to_replace(msg, head, old, removal);
             absorb(&merge, old);
@@ -322,7 +346,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     removal->already_deleted += already_deleted;
     removal->deleted_count += range->end - range->start + 1 - already_deleted;
     removal->merged[removal->merged_count++] = merge.row;
-    removal->live[removal->live_count++] = *range;
+    plan_to_remove(msg, (struct range){live_start, range->end}, removal);
     return err;
 }
 
@@ -332,12 +356,6 @@ static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
 {
     return deleted_ranges_advance_to(stored, range.start - 1) && stored->current.start <= range.start &&
            stored->current.end >= range.end;
-}
-
-static bool has_budget(const struct removal *removal)
-{
-    return removal->steps < WORK_DELETE_STEPS && removal->rows < WORK_DELETE_ROWS &&
-           removal->payload_bytes < WORK_PAYLOAD_BYTES;
 }
 
 /* Whether other replicas may have used up WORK_PAYLOAD_BYTES, with messages that are damaged here. This replica then
@@ -365,7 +383,6 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
      * ranges and lowers `count`. So it must run first. */
     enum err err = edits_find(msg, head, ranges, &count, WORK_DELETE_EDITS, &removal->edits, why);
     removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
-    removal->live = arena_alloc(&msg->arena, count * sizeof(*removal->live));
 
     /* Compare each range with the channel's stored deleted ranges. `stored` iterates over these, and reaches one seq
      * beyond each end, because a neighbour that only touches a range must be merged with it too. */
@@ -376,15 +393,14 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
             break;
         }
 
-        bool has_messages = !is_all_deleted(&stored, ranges[handled_count]);
-        if (!has_messages) {
+        if (is_all_deleted(&stored, ranges[handled_count])) {
             removal->steps++;
             removal->already_deleted += ranges[handled_count].end - ranges[handled_count].start + 1;
         } else {
             removal->steps += STEPS_OF_RANGE;
             err = merge_range(msg, head, &ranges[handled_count], &stored, removal, why);
         }
-        removal->rows += store_count_range_rows(ranges[handled_count], has_messages);
+        removal->rows += store_count_range_blocks(ranges[handled_count]);
 
         /* Skipped seqs are stored as deleted ranges, so both branches have counted them as already deleted. Take them
          * out, because they never had a message. */
@@ -538,19 +554,19 @@ static bool are_live_ranges_covered(const struct removal *removal)
 static void remove_replaced_ranges(struct msg *msg, const struct slot *slot, const struct head *head,
                                    const struct removal *removal)
 {
-    /* store_remove_deleted may remove all rows between the first and the last one that it is given. Rows that lie
+    /* store_remove_all_deleted may remove all rows between the first and the last one that it is given. Rows
      * between two merged ranges must stay, so make one call for each merged range, with the old ranges inside it.
-     * `merged` and replaced_starts both ascend. */
+     * `merged` and `replaced` both ascend. */
     uint32_t next_old = 0;
     for (uint32_t i = 0; i < removal->merged_count; i++) {
         assert_in_tests(i == 0 || removal->merged[i - 1].end < removal->merged[i].start);
         assert_in_tests(removal->merged[i].end <= head->last_seq);
         uint32_t first_old = next_old;
-        while (next_old < removal->replaced_count && removal->replaced_starts[next_old] <= removal->merged[i].end)
+        while (next_old < removal->replaced_count && removal->replaced[next_old].start <= removal->merged[i].end)
             next_old++;
         if (next_old > first_old)
-            store_remove_deleted(msg->batch, slot->id, head->channel, &removal->replaced_starts[first_old],
-                                 next_old - first_old);
+            store_remove_all_deleted(msg->batch, slot->id, head->channel, &removal->replaced[first_old],
+                                     next_old - first_old);
     }
     assert_in_tests(next_old == removal->replaced_count); /* every old range lies inside a merged one */
 }
@@ -617,7 +633,6 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
     uint64_t last_deleted_seq = removal->ranges[removal->ranges_count - 1].end;
     removal->deleted_bytes += edits_apply_delete(msg, slot, head, &removal->edits, last_deleted_seq);
 
-    /* Earlier deletes may have emptied some of the ranges. `live` lists the ranges that still have messages. */
     for (uint32_t i = 0; i < removal->live_count; i++)
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
 

@@ -300,7 +300,7 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
         if (all.end != head->last_seq)
             return ERR_CORRUPT;
         slot_digest_sub(slot, row_deleted_hash(slot->id, head->channel, &all));
-        store_remove_deleted(msg->batch, slot->id, head->channel, &all.start, /* count */ 1);
+        store_remove_deleted(msg->batch, slot->id, head->channel, all.start);
     }
 
     slot_digest_sub(slot, head->row_hash);

@@ -58,7 +58,7 @@ static enum err remove_deleted_ranges(struct msg_merge *merge, const struct stor
     while (err == OK && store_iter_next(iter)) {
         const struct row_deleted *old = store_iter_deleted_row(iter);
         merge_sub_hash(merge, row_deleted_hash(slot, name, old));
-        store_remove_deleted(merge->batch, slot, name, &old->start, /* count */ 1);
+        store_remove_deleted(merge->batch, slot, name, old->start);
         err = merge_write_if_full(merge, why);
     }
 

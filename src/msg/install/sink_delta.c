@@ -13,7 +13,7 @@
  *
  * A received deleted range replaces all existing deleted ranges inside it, and the messages in the gaps between them.
  * These messages are not read: their digest is the difference of the running totals at both ends of the gap, plus
- * the changes by edits (row_edit.excess). To keep batches small, at most DELETED_RANGES_PER_BATCH existing ranges are
+ * the changes by edits (row_edit.excess). To keep batches small, at most REMOVALS_PER_BATCH existing ranges are
  * replaced at a time. After each such step, the store has one valid deleted range for the part that is done.
  *
  * Terms:
@@ -44,7 +44,7 @@
 #include "msg/apply/jobs.h"
 #include "store/ttl.h"
 
-enum { DELETED_RANGES_PER_BATCH = 10000, EDITS_PER_BATCH = 5000 };
+enum { REMOVALS_PER_BATCH = 10000, EDITS_PER_BATCH = 5000 };
 
 static enum err write_if_large(struct msg_sink *sink, struct why *why)
 {
@@ -350,9 +350,23 @@ static enum err remove_edits(struct msg_sink *sink, struct channel channel, uint
     return err == OK ? OK : sink_fault(sink, err, "index of edited messages", why);
 }
 
-/* Makes room for the deleted range `received`: removes the existing ranges and messages inside it. One call removes at
- * most DELETED_RANGES_PER_BATCH ranges, so it may clear only the first part of `received`. Sets *ret_end to the last
- * seq that is cleared, and *ret_at_end to the running totals at that seq. */
+/* Removes the messages that subtract_gap has collected in *to_remove, and zeroes it. Adds the cost to *rows. */
+static enum err remove_gaps(struct msg_sink *sink, struct channel channel, struct range *to_remove, uint32_t *rows,
+                            struct why *why)
+{
+    const struct range seqs = *to_remove;
+    if (seqs.end == 0)
+        return OK;
+
+    *to_remove = (struct range){0};
+    *rows += store_removal_cost(seqs);
+    store_remove_messages(sink->batch, sink->slot, channel, seqs.start, seqs.end);
+    return remove_edits(sink, channel, seqs.start, seqs.end, why);
+}
+
+/* Makes room for the deleted range `received`: removes the existing ranges and messages inside it. One call stops
+ * after REMOVALS_PER_BATCH rows, so it may clear only the first part of `received`. Sets *ret_end to the last seq that
+ * is cleared, and *ret_at_end to the running totals at that seq. */
 static enum err remove_inside_range(struct msg_sink *sink, struct channel channel, const struct row_deleted *received,
                                     uint64_t *ret_end, struct totals *ret_at_end, struct why *why)
 {
@@ -365,8 +379,9 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
     enum err err = OK;
 
     /* Remove each existing range. The seqs between it and the previous range are a "gap", whose messages still exist.
-     * subtract_gap takes them out of the digest and adds them to to_remove. Their rows are removed at the end. */
-    while (err == OK && count < DELETED_RANGES_PER_BATCH && store_iter_next(iter)) {
+     * subtract_gap takes them out of the digest and adds them to to_remove. Their rows are removed at the end, or
+     * before a long range, which no removal may span. */
+    while (err == OK && count < REMOVALS_PER_BATCH && store_iter_next(iter)) {
         const struct row_deleted *existing = store_iter_deleted_row(iter);
 
         /* Deleted ranges only grow, and the source is ahead of the receiver. So an existing range that overlaps
@@ -379,8 +394,10 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
         }
 
         err = subtract_gap(sink, channel, next_seq, existing->start - 1, totals_before, &to_remove, why);
+        if (err == OK && store_is_long_range((struct range){existing->start, existing->end}))
+            err = remove_gaps(sink, channel, &to_remove, &count, why);
         sink_digest_sub(sink, row_deleted_hash(sink->slot, channel, existing));
-        store_remove_deleted(sink->batch, sink->slot, channel, &existing->start, /* count */ 1);
+        store_remove_deleted(sink->batch, sink->slot, channel, existing->start);
         next_seq = existing->end + 1;
         totals_before = existing->at_end;
         count++;
@@ -393,7 +410,7 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
      * Otherwise one gap is left, up to the end of `received`. */
     *ret_end = next_seq - 1;
     *ret_at_end = totals_before;
-    if (err == OK && count < DELETED_RANGES_PER_BATCH) {
+    if (err == OK && count < REMOVALS_PER_BATCH) {
         err = subtract_gap(sink, channel, next_seq, received->end, totals_before, &to_remove, why);
         *ret_end = received->end;
         *ret_at_end = received->at_end;
@@ -405,8 +422,7 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
     assert_in_tests(to_remove.start >= received->start);
     assert_in_tests(to_remove.end <= *ret_end);
 
-    store_remove_messages(sink->batch, sink->slot, channel, to_remove.start, to_remove.end);
-    return remove_edits(sink, channel, to_remove.start, to_remove.end, why);
+    return remove_gaps(sink, channel, &to_remove, &count, why);
 }
 
 /* Shortens *range so that it has at most EDITS_PER_BATCH edited messages from the seq `from` on. */

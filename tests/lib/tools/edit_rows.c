@@ -134,7 +134,7 @@ static enum err remove_row(struct edit *edit, struct why *why)
     if (edit->family == STORE_MESSAGES)
         store_remove_messages(edit->batch, edit->slot, edit->channel, edit->row.number, edit->row.number);
     else if (edit->family == STORE_DELETED)
-        store_remove_deleted(edit->batch, edit->slot, edit->channel, &edit->row.deleted.start, 1);
+        store_remove_deleted(edit->batch, edit->slot, edit->channel, edit->row.deleted.start);
     else
         return why_set(why, ERR_BAD_PARAMETER, "only rows of messages and deleted can be removed");
     return OK;
@@ -198,7 +198,7 @@ static enum err swap_deleted(struct edit *edit, struct why *why)
                                       row_message_hash(edit->slot, edit->channel, edit->to_number, &message));
     struct hash128 more = hash128_add(row_deleted_hash(edit->slot, edit->channel, &to),
                                       row_message_hash(edit->slot, edit->channel, from.start, &message));
-    store_remove_deleted(edit->batch, edit->slot, edit->channel, &from.start, 1);
+    store_remove_deleted(edit->batch, edit->slot, edit->channel, from.start);
     store_remove_messages(edit->batch, edit->slot, edit->channel, to.start, to.start);
     store_put_deleted(edit->batch, edit->slot, edit->channel, &to);
     store_put_message(edit->batch, edit->slot, edit->channel, from.start, &message);

@@ -133,7 +133,7 @@ static void lose_message(struct store_batch *batch, uint32_t slot)
 
 static void lose_deleted_range(struct store_batch *batch, uint32_t slot)
 {
-    store_remove_deleted(batch, slot, channel_of("room"), &(uint64_t){7}, 1);
+    store_remove_deleted(batch, slot, channel_of("room"), 7);
 }
 
 static void revive_message(struct store_batch *batch, uint32_t slot)

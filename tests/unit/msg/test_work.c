@@ -157,6 +157,57 @@ START_TEST(a_delete_counts_the_tombstones_of_short_ranges)
 }
 END_TEST
 
+static uint64_t range_tombstones(struct rig *replica)
+{
+    struct store_stats stats;
+    rig_flush(replica);
+    store_stats(replica->store, &stats);
+    return stats.range_tombstones_in_memtables;
+}
+
+START_TEST(range_tombstones_do_not_overlap)
+{
+    /* Both replicas have a long deleted range, with a range tombstone. */
+    begin();
+    pair_fill(&pair, room, 1000, /* both */ true);
+    pair_delete_one(&pair, room, 400, 599, /* both */ true);
+    ck_assert_uint_eq(range_tombstones(rig), 1);
+
+    /* A delete around it removes only the two new messages, also on a replica that catches up. */
+    pair_delete_one(&pair, room, 399, 600, /* both */ false);
+    ck_assert_uint_eq(range_tombstones(rig), 1);
+    (void)install(MSG_INSTALL_DELTA); /* it begins with a flush, which resets the count */
+    ck_assert_uint_eq(range_tombstones(&pair.follower), 0);
+
+    /* Each side gets 100 short deleted ranges. To clear the channel, each side needs one tombstone for these, and one
+     * for its messages. */
+    for (uint64_t i = 1; i <= 100; i++) {
+        pair_delete_one(&pair, room, 2 * i, 2 * i, /* both */ false);
+        pair_delete_one(&pair, room, 700 + 2 * i, 700 + 2 * i, /* both */ false);
+    }
+    pair_delete_one(&pair, room, 1, 1000, /* both */ false);
+    ck_assert_uint_eq(range_tombstones(rig), 1 + 2 * 2);
+    end();
+}
+END_TEST
+
+START_TEST(the_messages_between_long_deleted_ranges_are_removed_in_parts)
+{
+    enum { GAPS = 300, WIDTH = 199, LAST_SEQ = GAPS * WIDTH };
+    begin();
+    pair_fill(&pair, room, LAST_SEQ, /* both */ true);
+    for (uint64_t seq = 1; seq < LAST_SEQ; seq += WIDTH)
+        pair_delete_one(&pair, room, seq, seq + 99, /* both */ true);
+
+    uint32_t commands = 0;
+    for (uint64_t done = 0; done < LAST_SEQ; commands++)
+        done = rig_delete(rig, room, done + 1, LAST_SEQ).end_seq;
+    ck_assert_uint_eq(commands, 3);
+    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), 3 * MIB);
+    end();
+}
+END_TEST
+
 START_TEST(a_delete_counts_the_large_messages_that_it_reads)
 {
     begin();
@@ -425,11 +476,12 @@ END_TEST
 Suite *suite_work(void)
 {
     return UNIT_SUITE(
-        "work", 120, wide_deletes_are_written_copied_and_removed_in_parts,
-        a_delete_counts_the_tombstones_of_short_ranges, a_delete_counts_the_large_messages_that_it_reads,
-        many_edited_messages_are_removed_in_parts, an_append_cannot_read_one_large_message_a_thousand_times,
-        the_longest_lists_stay_within_their_bounds, forgetting_counts_the_size_of_records,
-        old_jobs_and_proofs_are_removed_in_parts, a_job_with_many_user_rows_ends_in_parts,
-        no_job_lists_its_channels_after_a_part_of_an_end, users_without_rows_cost_no_reads,
-        a_plan_to_forget_leaves_users_to_the_next_one, a_delete_does_not_guess_the_size_of_damaged_messages);
+        "work", 120, wide_deletes_are_written_copied_and_removed_in_parts, range_tombstones_do_not_overlap,
+        the_messages_between_long_deleted_ranges_are_removed_in_parts, a_delete_counts_the_tombstones_of_short_ranges,
+        a_delete_counts_the_large_messages_that_it_reads, many_edited_messages_are_removed_in_parts,
+        an_append_cannot_read_one_large_message_a_thousand_times, the_longest_lists_stay_within_their_bounds,
+        forgetting_counts_the_size_of_records, old_jobs_and_proofs_are_removed_in_parts,
+        a_job_with_many_user_rows_ends_in_parts, no_job_lists_its_channels_after_a_part_of_an_end,
+        users_without_rows_cost_no_reads, a_plan_to_forget_leaves_users_to_the_next_one,
+        a_delete_does_not_guess_the_size_of_damaged_messages);
 }

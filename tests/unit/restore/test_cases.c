@@ -326,7 +326,7 @@ START_TEST(a_differential_backup_must_have_all_deleted_ranges)
         delete_one(2, "op");
         send_some(later);
         struct store_batch *batch = store_batch_new(past->now.store);
-        store_remove_deleted(batch, 0, room, &(uint64_t){2}, 1);
+        store_remove_deleted(batch, 0, room, 2);
         ck_assert_ok(store_write(past->now.store, batch, true, why));
         store_batch_free(batch);
         sources[1] = past_backup(past, &sources[0]);

@@ -42,7 +42,7 @@ static void change(struct pair *p)
         else if (what == 6)
             store_put_deleted(batch, slot, channel, &deleted);
         else if (what == 7)
-            store_remove_deleted(batch, slot, channel, &a, 1);
+            store_remove_deleted(batch, slot, channel, a);
         else if (what == 8)
             store_put_delete_record(batch, slot, &record);
         else if (what == 9)

@@ -117,7 +117,7 @@ START_TEST(deleted_ranges_are_written_found_and_removed)
     ck_assert_uint_eq(got.start, 300);
     ck_assert_uint_eq(got.end, UINT64_MAX);
     assert_err(store_find_deleted_at_or_before(f.store, NULL, 1, channel_of(1, "b"), 500, &got), ERR_NOT_FOUND);
-    store_remove_deleted(f.batch, 1, channel, &(uint64_t){300}, 1);
+    store_remove_deleted(f.batch, 1, channel, 300);
     fixture_write(&f, false);
     assert_ok(store_find_deleted_at_or_before(f.store, NULL, 1, channel, UINT64_MAX, &got));
     ck_assert_uint_eq(got.start, 100);
