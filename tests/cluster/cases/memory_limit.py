@@ -172,8 +172,8 @@ def large_messages(context):
         {"newest": 100, "channels": [{**place, "channel_id": f"room-{n}"} for n in range(1000)]},
     )
     with contextlib.ExitStack() as stack:
-        for _ in range(4 * CLIENTS):  # exports that are not read
-            unread = stack.enter_context(socket.create_connection(("127.0.0.1", nodes[0].port)))
+        for _ in range(4 * CLIENTS):  # exports that another address does not read
+            unread = stack.enter_context(socket.create_connection(("127.0.0.1", nodes[0].port), SLOW, ("127.0.0.2", 0)))
             unread.sendall(f"GET {ROOMS[0]}/messages:export HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         crowd(context, nodes, "exports", "GET", lambda _: ROOMS[0] + "/messages:export?end_seq=4")
     wait_until(

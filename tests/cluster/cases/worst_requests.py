@@ -131,9 +131,9 @@ def writes():
     yield 200, "POST", "/v1/messages:batch", {
         "messages": [{**place(f"t-{n}"), "payload": [line]} for n, line in enumerate(lines)]
     }
+    yield 200, "PUT", "/v1/retention/t-rule", {**MINE, "max_messages": 1, "dry_run": True}
     yield 200, "PUT", "/v1/retention/t-NUMBER", {**MINE, "channel_prefix": "t-NUMBER" + "x" * 240, "max_messages": 9}
     yield 200, "PUT", "/v1/consumers/t-index", MINE
-    yield 200, "PUT", "/v1/retention/t-rule", {**MINE, "max_messages": 1, "dry_run": True}
     yield 200, "PUT", room(RAGGED_ROOMS[0]) + "/retention", {"max_bytes": 1, "dry_run": True}
     yield 200, "POST", room(RAGGED_ROOMS[0]) + "/deletes", {"seqs": [one["end_seq"] + 1 for one in RANGES]}
     yield 200, "DELETE", room(RAGGED_ROOMS[1]) + f"/messages?start_seq=1&end_seq={HIGH + 20000}", None
