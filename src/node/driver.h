@@ -118,7 +118,8 @@ void node_receive_request(struct node *node, node_id from, const struct call_req
 /* Delivers the answer to a call that this node has forwarded. Keeps no pointer to response. */
 void node_receive_response(struct node *node, node_id from, const struct call_response *response);
 
-enum { NODE_DISK_STUCK_MS = 30000 }; /* if a disk job makes no progress for longer, the process exits */
+enum { NODE_DISK_STUCK_MS = 30000 };     /* if a disk job makes no progress for longer, the process exits */
+enum { NODE_BACKLOG_STUCK_MS = 900000 }; /* the same while the job may be waiting for a compaction */
 /* Returns whether the job is short enough to run on the loop's thread: it has few bytes, and does not install rows,
  * read entries from the Raft log, or rewrite the log's files. */
 bool node_disk_is_short(const struct node_disk_job *job);

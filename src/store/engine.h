@@ -85,8 +85,9 @@ struct engine_ops {
     enum err (*compact)(struct engine *engine, enum store_family family, struct why *why);
     void (*stop_compacting)(struct engine *engine); /* as store_stop_compacting */
     enum err (*purge)(struct engine *engine, struct store_purge *purge, const char **ret_kept,
-                      struct why *why);        /* as store_purge */
-    bool (*has_damage)(struct engine *engine); /* as store_has_damage */
+                      struct why *why);           /* as store_purge */
+    bool (*has_damage)(struct engine *engine);    /* as store_has_damage */
+    bool (*is_backlogged)(struct engine *engine); /* as store_is_backlogged */
     /* Empties the block cache. */
     void (*forget_cached)(struct engine *engine);
     /* Adds the metrics of the engine. Those that need a visit to each file are added only with visits_files. */

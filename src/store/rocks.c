@@ -809,6 +809,20 @@ static void rocks_forget_cached(struct engine *engine)
     set_cache_capacity(rocks);
 }
 
+/* RocksDB's properties for stalled writes would not do: a flush already waits if its table would cause a stall. */
+static bool rocks_is_backlogged(struct engine *engine)
+{
+    struct rocks *rocks = rocks_of(engine);
+    bool has_many_files = false;
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
+        int trigger = rocksdb_options_get_level0_file_num_compaction_trigger(rocks->options.column_families[cf]);
+        char *files = rocksdb_property_value_cf(rocks->db, rocks->handles[cf], "rocksdb.num-files-at-level0");
+        has_many_files |= files != NULL && strtol(files, NULL, 10) > trigger;
+        rocksdb_free(files);
+    }
+    return has_many_files && rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
+}
+
 /* Fills in the metrics that the engine knows. Those that need a look at each file are set only with visits_files. */
 static void rocks_stats(struct engine *engine, bool visits_files, struct store_stats *ret)
 {
@@ -1085,6 +1099,7 @@ static const struct engine_ops rocks_ops = {
     .stop_compacting = rocks_stop_compacting,
     .purge = rocks_purge,
     .has_damage = rocks_has_damage,
+    .is_backlogged = rocks_is_backlogged,
     .forget_cached = rocks_forget_cached,
     .stats = rocks_stats,
     .log_files = rocks_log_files,

@@ -995,6 +995,11 @@ bool store_has_damage(struct store *store)
     return store->engine->ops->has_damage(store->engine);
 }
 
+bool store_is_backlogged(struct store *store)
+{
+    return store->engine->ops->is_backlogged(store->engine);
+}
+
 enum err store_poll(struct store *store, struct why *why)
 {
     struct store_stats stats = {0};

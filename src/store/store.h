@@ -534,6 +534,9 @@ struct store_stats {
 /* Fills *ret with the store's statistics. This is slow, because it lists all files of the database. So do not call it
  * on a thread where it would delay writes. */
 void store_stats(struct store *store, struct store_stats *ret);
+/* Whether a compaction runs, and is so far behind that writes and flushes may have to wait for it. Does no I/O, but takes
+ * a lock of RocksDB. */
+bool store_is_backlogged(struct store *store);
 
 /* The members of struct store_stats that tell how full the disk is. store_get_sizes lists no files. */
 struct store_sizes {

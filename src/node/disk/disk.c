@@ -517,7 +517,7 @@ void disk_hand_over(struct node *node)
     disk->filling = next_job;
     disk->in_flight = job;
     disk->in_flight_since_ms = node->now_ms;
-    disk->progress_age_ms = 0;
+    disk->progress_age_ms = disk->backlog_age_ms = 0;
     atomic_store_explicit(&disk->has_applied, false, memory_order_relaxed);
     node->world.disk_submit(node->world.arg, job);
 }
@@ -724,18 +724,36 @@ static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
     }
 }
 
-void disk_watch(struct node *node)
+/* Stops the node and returns true if the running disk job has made no progress for too long. */
+static bool fail_if_stuck(struct node *node, uint64_t job_age_ms)
 {
-    uint64_t job_age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
-
     /* A job that still applies entries is not stuck, however long it takes. Hundreds of expensive commands can be
      * committed at once, and a restart would only have to apply them again. */
     if (atomic_exchange_explicit(&node->disk->has_applied, false, memory_order_relaxed))
         node->disk->progress_age_ms = job_age_ms;
-    if (job_age_ms > node->disk->progress_age_ms + NODE_DISK_STUCK_MS) {
-        node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
-        return;
+    uint64_t waited_ms = job_age_ms - node->disk->progress_age_ms;
+
+    /* A wait for a compaction is backpressure, which any client can cause on a healthy disk. Ask late, because the
+     * question takes a lock that a hung thread might hold. */
+    if (waited_ms > NODE_DISK_STUCK_MS / 2 && store_is_backlogged(node->store))
+        node->disk->backlog_age_ms = job_age_ms;
+
+    if (waited_ms > NODE_BACKLOG_STUCK_MS) {
+        node_fail(node, ERR_DISK_FAILED, "a write has waited for a compaction for 15 minutes");
+        return true;
     }
+    if (MIN(waited_ms, job_age_ms - node->disk->backlog_age_ms) > NODE_DISK_STUCK_MS) {
+        node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
+        return true;
+    }
+    return false;
+}
+
+void disk_watch(struct node *node)
+{
+    uint64_t job_age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
+    if (node->disk->in_flight != NULL && fail_if_stuck(node, job_age_ms))
+        return;
 
     /* Other threads do the disk reads. reads.hung_ms is how long such a thread has been in a single read.
      * reads.oldest_ms is the age of the oldest unfinished request to these threads, including its time in the queue. */

@@ -344,6 +344,13 @@ void memdisk_set_table_bytes(struct memdisk *disk, uint64_t bytes)
     mutex_unlock(&disk->lock);
 }
 
+void memdisk_set_backlogged(struct memdisk *disk, bool is_backlogged)
+{
+    mutex_lock(&disk->lock);
+    disk->is_backlogged = is_backlogged;
+    mutex_unlock(&disk->lock);
+}
+
 uint64_t memdisk_free_bytes(struct memdisk *disk)
 {
     mutex_lock(&disk->lock);

@@ -63,7 +63,8 @@ void memdisk_fail_promise(struct memdisk *disk, uint64_t n);
 /* Sets the space that store_stats reports. Writes do not change it. Without a free byte every write fails,
  * and a file of the Raft log is made only if it fits. Default: 1 TiB, all free. */
 void memdisk_set_space(struct memdisk *disk, uint64_t free_bytes, uint64_t total_bytes);
-void memdisk_set_table_bytes(struct memdisk *disk, uint64_t bytes); /* likewise. Default: 0 */
+void memdisk_set_table_bytes(struct memdisk *disk, uint64_t bytes);    /* likewise. Default: 0 */
+void memdisk_set_backlogged(struct memdisk *disk, bool is_backlogged); /* the result of store_is_backlogged */
 uint64_t memdisk_free_bytes(struct memdisk *disk);
 void memdisk_set_free(struct memdisk *disk, uint64_t free_bytes); /* keeps the total */
 /* The next opens report a damaged log: ERR_LOG_TOO_SHORT. */

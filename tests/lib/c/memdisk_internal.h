@@ -87,6 +87,7 @@ struct memdisk {
     struct leftover *leftovers;    /* owned, by seq */
     uint32_t leftovers_count, leftovers_capacity;
     struct bad_block bad;
+    bool is_backlogged;
     uint32_t evicts_every; /* memdisk_set_cache */
     uint64_t cached;       /* a bit for each block */
     uint64_t reads, waits, bypassed;

@@ -684,6 +684,15 @@ static void memory_forget_cached(struct engine *engine)
     mutex_unlock(&disk->lock);
 }
 
+static bool memory_is_backlogged(struct engine *engine)
+{
+    struct memdisk *disk = disk_of(engine);
+    mutex_lock(&disk->lock);
+    bool ret = disk->is_backlogged;
+    mutex_unlock(&disk->lock);
+    return ret;
+}
+
 static void memory_stats(struct engine *engine, bool visits_files, struct store_stats *ret)
 {
     (void)visits_files;
@@ -855,6 +864,7 @@ static const struct engine_ops memory_ops = {
     .stop_compacting = memory_stop_compacting,
     .purge = memory_purge,
     .forget_cached = memory_forget_cached,
+    .is_backlogged = memory_is_backlogged,
     .stats = memory_stats,
     .has_space = memory_has_space,
     .log_files = memory_log_files,

@@ -292,6 +292,48 @@ START_TEST(a_disk_that_hangs_stops_the_node)
 }
 END_TEST
 
+/* Returns one node whose write has waited for a compaction for longer than a disk may hang. */
+static struct world *world_behind_a_compaction(struct test_call *call)
+{
+    struct world *world = test_world(1, NULL);
+    world->machines[1].is_disk_stalled = true;
+    memdisk_set_backlogged(world->machines[1].disk, true);
+    ck_assert_int_eq(test_call_command(world, 1, call, 0, test_append("c", "x", NULL), 60000), OK);
+    world_run(world, 3 * NODE_DISK_STUCK_MS);
+    return world;
+}
+
+/* Expects that the node stops after this time, give or take a second. */
+static void expect_stop_after(struct world *world, uint64_t ms)
+{
+    world_run(world, ms - 1000);
+    ck_assert_int_eq(world->machines[1].fatal, OK);
+    world_run(world, 2000);
+    ck_assert_int_eq(world->machines[1].fatal, ERR_DISK_FAILED);
+    world_crash(world, 1, 0);
+}
+
+START_TEST(a_wait_for_a_compaction_does_not_count_as_a_hang)
+{
+    struct test_call call;
+    struct world *world = world_behind_a_compaction(&call);
+    memdisk_set_backlogged(world->machines[1].disk, false);
+    expect_stop_after(world, NODE_DISK_STUCK_MS);
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_compaction_that_hangs_stops_the_node)
+{
+    struct test_call call;
+    struct world *world = world_behind_a_compaction(&call);
+    expect_stop_after(world, NODE_BACKLOG_STUCK_MS - 3 * NODE_DISK_STUCK_MS);
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
 enum { SLOW_ENTRIES = 300, SLOW_READ_US = 150000 };
 static uint64_t step_began_us;
 
@@ -860,6 +902,7 @@ Suite *suite_limits(void)
                       too_many_uncommitted_bytes_are_refused, a_full_disk_refuses_appends_and_takes_deletes,
                       a_failed_sync_stops_the_node, a_failed_read_during_apply_stops_the_node,
                       a_failed_read_for_a_client_stops_the_node, a_disk_that_hangs_stops_the_node,
+                      a_wait_for_a_compaction_does_not_count_as_a_hang, a_compaction_that_hangs_stops_the_node,
                       a_draining_node_refuses_commands, a_damaged_log_entry_that_is_applied_changes_nothing,
                       a_single_node_lists_damaged_messages, a_single_node_refuses_a_delete_that_needs_a_damaged_row,
                       a_damaged_row_raises_an_alarm_that_survives_restarts, a_damaged_alarm_file_is_refused,
