@@ -31,7 +31,7 @@ from .live_lib import GROWTH_MAX_BYTES, rss_of
 
 ROUND_REQUESTS = 20000
 NEW_CHANNELS_AFTER = 100  # requests
-TRIES = 200  # additional valid requests for an operation that has not succeeded
+TRIES = 600  # additional valid requests for an operation that has not succeeded
 # An exchange that may never end gets this time. Then it stays open beside the next ones, and is judged later.
 BRIEF_SECONDS, OPEN_MAX, STREAM_MAX_BYTES = 0.005, 200, 256 * 1024
 MAY_WAIT = {"wait", "wait_for", "min_index", "position", "Last-Event-ID", "compactAllLogs"}  # parameters and operations
