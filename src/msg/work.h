@@ -18,6 +18,7 @@ enum {
     WORK_FLOOR_JOBS = 500,      /* the ended jobs that it passes */
     WORK_FLOOR_PROOFS = 2000,   /* the proofs of each scope that it passes */
     WORK_FORGET_STEPS = 2000,   /* the dedup rows and records that it changes, and 1 for each KiB of the records */
+    WORK_FORGET_TTLS = 1000,    /* the rows of the ttl index that it removes one by one */
     WORK_JOB_USER_ROWS = 10000  /* the user rows that the end of a job examines */
 };
 

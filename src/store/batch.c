@@ -266,14 +266,27 @@ static void remove_seqs_as_range(struct store_batch *batch, enum store_family fa
     store_batch_remove_range(batch, family, &key, &after);
 }
 
-bool store_is_long_range(struct range seqs)
+bool store_has_too_many_tombstones(const struct store *store)
 {
-    return seqs.end - seqs.start >= POINT_DELETES_MAX - 1; /* the number of seqs could overflow */
+    return atomic_load(&store->engine->table_tombstones) > store->table_tombstones_max;
+}
+
+/* Returns the fewest rows that are now worth a range tombstone. */
+static uint64_t tombstone_min_rows(const struct store *store)
+{
+    bool is_sparing = atomic_load(&store->engine->table_tombstones) > store->table_tombstones_max / 2;
+    return is_sparing ? SPARING_POINT_DELETES_MAX : POINT_DELETES_MAX;
+}
+
+bool store_splits_removal(struct range deleted)
+{
+    return deleted.end - deleted.start >= SPANNED_SEQS_MAX;
 }
 
 uint32_t store_removal_cost(struct range seqs)
 {
-    return store_is_long_range(seqs) ? POINT_DELETES_MAX : (uint32_t)(seqs.end - seqs.start + 1);
+    bool is_always_tombstone = seqs.end - seqs.start >= SPARING_POINT_DELETES_MAX - 1;
+    return is_always_tombstone ? POINT_DELETES_MAX : (uint32_t)(seqs.end - seqs.start + 1);
 }
 
 void store_remove_messages(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start,
@@ -281,8 +294,7 @@ void store_remove_messages(struct store_batch *batch, uint32_t slot, struct chan
 {
     assert(start <= end);
 
-    /* A range tombstone slows down reads, so use one only for POINT_DELETES_MAX messages or more. */
-    if (store_is_long_range((struct range){start, end})) {
+    if (end - start >= tombstone_min_rows(batch->store) - 1) { /* the range has end - start + 1 seqs */
         remove_seqs_as_range(batch, STORE_MESSAGES, slot, channel, start, end);
         return;
     }
@@ -331,10 +343,10 @@ void store_remove_all_deleted(struct store_batch *batch, uint32_t slot, struct c
     /* Each pass removes the short ranges [first, end), and the long one after them. */
     for (size_t first = 0, end; first < count; first = end + 1) {
         end = first;
-        while (end < count && !store_is_long_range(ranges[end]))
+        while (end < count && !store_splits_removal(ranges[end]))
             end++;
 
-        if (end - first >= POINT_DELETES_MAX)
+        if (end - first >= tombstone_min_rows(batch->store))
             remove_seqs_as_range(batch, STORE_DELETED, slot, channel, ranges[first].start, ranges[end - 1].start);
         else
             for (size_t i = first; i < end; i++)

@@ -32,6 +32,8 @@ struct engine {
     /* The number of the last batch that was written with a sync since the database was opened. The engine numbers all
      * batches of a database, from 1 on. */
     atomic_uint_fast64_t synced_batch;
+    /* The range tombstones in the tables, as of the last flush or purge. */
+    atomic_uint_fast64_t table_tombstones;
 };
 
 struct engine_ops {

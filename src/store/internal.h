@@ -19,8 +19,11 @@
 #define STORE_LOST_WAL_TEXT "the disk has lost a part of the write-ahead log (db/*.log): "
 
 enum {
-    POINT_DELETES_MAX = 100, /* this many rows or more are removed with one range tombstone, not one by one */
-    TOMBSTONES_MAX = 1000    /* a flush starts when this many range tombstones are in memory */
+    POINT_DELETES_MAX = 100,           /* this many rows or more are removed with one range tombstone, not one by one */
+    SPARING_POINT_DELETES_MAX = 10000, /* the same while the tables have many range tombstones */
+    SPANNED_SEQS_MAX = 9,              /* the longest deleted range that a range tombstone may cover */
+    TOMBSTONE_BYTES = 1280,            /* the measured memory of a range tombstone with the longest keys */
+    TOMBSTONES_MAX = 1000              /* a flush starts when this many range tombstones are in memory */
 };
 
 enum { PAGE_SLOTS = 16 }; /* number of slots in one page of the promise file */
@@ -43,6 +46,7 @@ struct store {
     uint64_t flush_threshold_bytes;       /* a flush is due when unflushed_bytes reaches this */
     atomic_uint_fast32_t tombstones;      /* range tombstones written since the last flush */
     atomic_bool is_compacting_over;       /* store_stop_compacting was called */
+    uint64_t table_tombstones_max;        /* the budget for range tombstones in tables */
     atomic_bool flush_failed;             /* the flush that too many range tombstones started has failed */
     atomic_int open_iters, open_snapshots;
 };

@@ -646,6 +646,16 @@ static void set_cache_capacity(struct rocks *rocks)
     rocksdb_cache_set_capacity(rocks->options.cache, rocks->cache_bytes - MIN(other_bytes, rocks->cache_bytes / 2));
 }
 
+void rocks_count_tombstones(struct rocks *rocks)
+{
+    static const char label[] = "# range deletions=";
+    char *sums = rocksdb_property_value(rocks->db, "rocksdb.aggregated-table-properties");
+    const char *found = sums != NULL ? strstr(sums, label) : NULL;
+    if (found != NULL) /* a damaged table can fail the query; the last count is then the best one */
+        atomic_store(&rocks->engine.table_tombstones, strtoull(found + strlen(label), NULL, 10));
+    rocksdb_free(sums);
+}
+
 static enum err flush_column_family(struct rocks *rocks, enum rocks_column_family cf, bool wait, struct why *why)
 {
     char *error = NULL;
@@ -672,6 +682,7 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     rocks_update_auto_compactions(rocks);
     rocks_levels_revert_if_many_writes(rocks);
     set_cache_capacity(rocks);
+    rocks_count_tombstones(rocks);
 
     /* RocksDB can delete a file of the write-ahead log only when both column families have flushed their rows in it.
      * Rows that arrive between the starts of the two flushes can therefore keep a file on disk. The delete log is quick
@@ -1039,6 +1050,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     if (options->read_only)
         return OK;
 
+    rocks_count_tombstones(rocks);
     rocks->write_options = rocksdb_writeoptions_create();
     err = rocks_read_last_batch(engine, &rocks->last_batch, why);
     if (err == OK && options->test_purge)

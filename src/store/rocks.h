@@ -113,6 +113,7 @@ uint64_t rocks_property_sum(struct rocks *rocks, const char *name);
 /* `files` is RocksDB's list of its tables, and i is an index in that list. */
 bool rocks_table_is_in(const rocksdb_livefiles_t *files, int i, enum rocks_column_family cf);
 uint64_t rocks_background_errors(struct rocks *rocks);                       /* counts failed flushes and compactions */
+void rocks_count_tombstones(struct rocks *rocks);                            /* updates engine.table_tombstones */
 uint64_t rocks_table_number(const char *name);                               /* returns 123 for "/000123.sst" */
 struct bytes rocks_table_first_key(const rocksdb_livefiles_t *files, int i); /* borrowed from `files` */
 struct bytes rocks_table_last_key(const rocksdb_livefiles_t *files, int i);

@@ -524,6 +524,8 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     if (err != OK || *ret_kept != NULL)
         return err;
 
+    rocks_count_tombstones(rocks);
+
     /* Stage 5: the purge is complete only when the old files are gone. */
     err = file_list(rocks->db_dir, &names, why);
     if (err == OK)

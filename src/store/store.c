@@ -831,6 +831,7 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     struct store *store = alloc_zero(sizeof(*store));
     mutex_init(&store->applied_lock);
     store->engine = engine;
+    store->table_tombstones_max = MAX(options->block_cache_bytes / TOMBSTONE_BYTES, TOMBSTONES_MAX);
 
     enum err err = open_all(store, options, why);
     if (err != OK) {

@@ -241,12 +241,11 @@ void store_put_peer(struct store_batch *batch, uint64_t node_id, const struct ro
 void store_put_applied(struct store_batch *batch, uint32_t slot, const struct row_applied *row);
 void store_put_message(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
                        const struct row_message *row);
-/* Whether a range of seqs is long enough for a range tombstone. Such tombstones must not overlap: RocksDB splits n
- * nested ones into n * n pieces, in memory. Each lies within a long deleted range, so no removal may span one. */
-bool store_is_long_range(struct range seqs);
-/* Returns the cost of store_remove_messages in rows: one for each seq, or 100 for a range tombstone. */
+/* Whether a deleted range is so long that no later removal may span it (README.md, "Range tombstones"). */
+bool store_splits_removal(struct range deleted);
+/* Returns the highest cost of store_remove_messages in rows. It is the same on all replicas. */
 uint32_t store_removal_cost(struct range seqs);
-/* Removes the messages with seqs in [start, end]. Leave out the long ranges that are deleted already. */
+/* Removes the messages with seqs in [start, end]. Leave out the deleted ranges that store_splits_removal names. */
 void store_remove_messages(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start,
                            uint64_t end);
 /* Updates the index of edited messages. A caller that writes or removes an edited message must call store_put_edit
@@ -537,6 +536,8 @@ void store_stats(struct store *store, struct store_stats *ret);
 /* Whether a compaction runs, and is so far behind that writes and flushes may have to wait for it. Does no I/O, but takes
  * a lock of RocksDB. */
 bool store_is_backlogged(struct store *store);
+/* Whether the range tombstones in the tables have used up their memory, so that a purge is due. Takes no lock. */
+bool store_has_too_many_tombstones(const struct store *store);
 
 /* The members of struct store_stats that tell how full the disk is. store_get_sizes lists no files. */
 struct store_sizes {

@@ -295,7 +295,7 @@ static void absorb(struct merge *merge, const struct row_deleted *neighbour)
 
 /* Plans the delete of *range, in which at least one message still exists. Merges *range with all deleted ranges that it
  * overlaps or touches, and adds the result to removal->merged. For example, if 3-4 and 8-12 are deleted, the range 5-9
- * gives 3-12. Adds *range itself to removal->live, without the long deleted ranges in it (store_is_long_range).
+ * gives 3-12. Adds *range itself to removal->live, without the long deleted ranges in it (store_splits_removal).
  *
  * `stored` iterates over the stored deleted ranges. Lowers range->end if the command uses up a budget. */
 static enum err merge_range(struct msg *msg, const struct head *head, struct range *range,
@@ -320,7 +320,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     bool has_old = deleted_ranges_advance_to(stored, range->start - 1);
     while (has_old && stored->current.start <= range->end + 1) {
         const struct row_deleted *old = &stored->current;
-        if (store_is_long_range((struct range){old->start, old->end})) {
+        if (store_splits_removal((struct range){old->start, old->end})) {
             plan_to_remove(msg, (struct range){live_start, old->start - 1}, removal);
             live_start = old->end + 1;
         }

@@ -257,25 +257,28 @@ static enum err remove_user(struct forget *forget, struct bytes from_uid)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* The visitor of remove_ttls, which only wants to know whether the ttl index has a row. */
-static bool stop_at_first_row(void *has_row, const struct row_ttl *row)
+struct ttl_removal {
+    const struct forget *forget;
+    uint32_t count;
+};
+
+static bool remove_ttl(void *arg, const struct row_ttl *row)
 {
-    (void)row;
-    *(bool *)has_row = true;
-    return false;
+    struct ttl_removal *removal = arg;
+    const struct forget *forget = removal->forget;
+    store_remove_ttl(forget->msg->batch, forget->slot->id, forget->channel, row->expires_ms, row->seq);
+    return ++removal->count < WORK_FORGET_TTLS;
 }
 
-/* Removes the channel's rows from the ttl index (the list of messages that have their own expiry time), including
- * damaged rows. It first checks for a row, because most channels have none, and removing a range of keys is costly in
- * RocksDB. */
+/* Removes the channel's rows from the ttl index. Only many or damaged rows are worth a range tombstone. */
 static enum err remove_ttls(struct forget *forget)
 {
     struct msg *msg = forget->msg;
-    bool has_row = false;
+    struct ttl_removal removal = {.forget = forget};
     enum err err = store_visit_ttls(msg->store, msg->snapshot, forget->slot->id, &forget->channel, /* from_ms */ 0,
-                                    stop_at_first_row, &has_row);
+                                    remove_ttl, &removal);
 
-    if (has_row || err == ERR_CORRUPT)
+    if (removal.count == WORK_FORGET_TTLS || err == ERR_CORRUPT)
         store_remove_ttls(msg->batch, forget->slot->id, forget->channel);
     return err == ERR_CORRUPT ? OK : err;
 }

@@ -12,9 +12,9 @@ struct msg_work msg_work_bound(uint8_t kind)
     case COMMAND_APPEND: /* a message is looked up twice in each dedup generation */
         return (struct msg_work){ENTRY_MESSAGES_MAX * (2 * MSG_GENERATIONS_MAX + 16), ENTRY_MESSAGES_MAX * 10,
                                  24 * MIB};
-    case COMMAND_DELETE: /* it can take 12 moves to reach a deleted range */
-        return (struct msg_work){13 * WORK_DELETE_STEPS, WORK_DELETE_STEPS + WORK_DELETE_ROWS + WORK_DELETE_EDITS + 256,
-                                 8 * MIB};
+    case COMMAND_DELETE: /* it can take 12 moves to reach a deleted range, and the last range can double the rows */
+        return (struct msg_work){13 * WORK_DELETE_STEPS,
+                                 WORK_DELETE_STEPS + 2 * WORK_DELETE_ROWS + WORK_DELETE_EDITS + 256, 11 * MIB};
     case COMMAND_EDIT:
         return (struct msg_work){16, SLOT_ROWS, MESSAGE_PAYLOAD_MAX_BYTES + 16 * KIB};
     case COMMAND_RAISE_FLOOR: /* it may also write the rows of all running jobs again */
@@ -23,7 +23,7 @@ struct msg_work msg_work_bound(uint8_t kind)
         return (struct msg_work){2 * WORK_JOB_USER_ROWS + 3 * SELECTION_USERS_MAX, WORK_JOB_USER_ROWS + 2 * SLOT_ROWS,
                                  6 * MIB};
     case COMMAND_FORGET:
-        return (struct msg_work){2 * WORK_FORGET_STEPS + FORGET_USERS_MAX + 128, 45000, 8 * MIB};
+        return (struct msg_work){2 * WORK_FORGET_STEPS + WORK_FORGET_TTLS + FORGET_USERS_MAX + 128, 46000, 8 * MIB};
     case COMMAND_DROP_TTLS:
         return (struct msg_work){5 * DROP_TTLS_MAX, DROP_TTLS_MAX + SLOT_ROWS, 2 * MIB};
     case COMMAND_DROP_SENDERS:

@@ -394,7 +394,7 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
         }
 
         err = subtract_gap(sink, channel, next_seq, existing->start - 1, totals_before, &to_remove, why);
-        if (err == OK && store_is_long_range((struct range){existing->start, existing->end}))
+        if (err == OK && store_splits_removal((struct range){existing->start, existing->end}))
             err = remove_gaps(sink, channel, &to_remove, &count, why);
         sink_digest_sub(sink, row_deleted_hash(sink->slot, channel, existing));
         store_remove_deleted(sink->batch, sink->slot, channel, existing->start);

@@ -4,8 +4,8 @@
  *
  * A slot needs a purge if it has a delete or a *purge marker* above its purged index. A purge marker is a row that
  * requests a purge of bytes that belong to no delete, such as a payload that was logged but never stored. A routine
- * pass is due after half of the option erasure.deadline, or at once if the disk is nearly full. An urgent pass is due
- * as soon as an erasure is applied.
+ * pass is due after half of the option erasure.deadline, or at once if the disk is nearly full or range tombstones
+ * take too much memory. An urgent pass is due as soon as an erasure is applied.
  *
  * The need for a purge is derived from stored rows, so a restart or an install cannot make the node forget it.
  *
@@ -217,7 +217,7 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
 
     if (due->oldest_unpurged_ms == 0) /* nothing to purge */
         return false;
-    if (space_is_low(node))
+    if (space_is_low(node) || store_has_too_many_tombstones(node->store))
         return true;
 
     /* A pass is due if the oldest delete is older than due_age_ms by the cluster time. It is also due once this process

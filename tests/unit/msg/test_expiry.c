@@ -128,17 +128,32 @@ START_TEST(a_damaged_ttl_does_not_keep_later_messages)
 }
 END_TEST
 
-START_TEST(a_forgotten_channel_leaves_no_ttls)
+/* Forgets a channel that had this many messages with a ttl. Returns the number of range tombstones for that. */
+static uint64_t forget_with_ttls(uint32_t count)
 {
     struct rig rig;
     begin(&rig);
-    send_with_ttl(&rig, 500);
-    (void)rig_delete(&rig, "room", 1, 1);
+    for (uint32_t i = 0; i < count; i++)
+        send_with_ttl(&rig, 500);
+    (void)rig_delete(&rig, "room", 1, count);
+    rig_flush(&rig);
+    ck_assert_ok(store_flush(rig.store, why));
+
     const struct command forget = {.kind = COMMAND_FORGET,
                                    .forget = {.channel = channel_of("room"), .planned_at = rig.index[room_slot()]}};
     msg_result_free(rig_apply(&rig, room_slot(), &forget));
     ck_assert_uint_eq(ttl_rows(&rig), 0);
+
+    struct store_stats stats;
+    store_stats(rig.store, &stats);
     rig_close(&rig);
+    return stats.range_tombstones_in_memtables;
+}
+
+START_TEST(a_forgotten_channel_leaves_no_ttls)
+{
+    ck_assert_uint_eq(forget_with_ttls(WORK_FORGET_TTLS - 1), 0);
+    ck_assert_uint_eq(forget_with_ttls(WORK_FORGET_TTLS + 1), 1);
 }
 END_TEST
 

@@ -6,6 +6,7 @@
 #include "helpers.h"
 #include "msg/jobs.h"
 #include "node/state/node_state.h"
+#include "store/internal.h"
 #include "store/rows.h"
 
 Suite *suite_erasure(void);
@@ -98,6 +99,21 @@ START_TEST(only_an_erasure_is_proven_by_the_purge_of_erasures)
 }
 END_TEST
 
+START_TEST(too_many_range_tombstones_start_the_routine_purge)
+{
+    raft_index other;
+    struct world *world = world_with_other_delete(&other);
+    world_run(world, PURGE_MS);
+    ck_assert_uint_eq(count_leftovers(world), 1);
+
+    struct store *store = world_node(world, 1)->store;
+    atomic_store(&store->engine->table_tombstones, store->table_tombstones_max + 1);
+    world_run(world, PURGE_MS);
+    ck_assert_uint_eq(count_leftovers(world), 0);
+    world_free(world);
+}
+END_TEST
+
 /* In each channel, ann has deleted one message. The job by prefix is for older messages, and so forgets no channel. */
 START_TEST(an_erasure_with_too_many_channels_takes_the_whole_slot)
 {
@@ -152,6 +168,7 @@ Suite *suite_erasure(void)
     tcase_add_test(tests, only_an_erasure_is_proven_by_the_purge_of_erasures);
     tcase_add_loop_test(tests, an_erasure_with_too_many_channels_takes_the_whole_slot, 0, 4);
     tcase_add_test(tests, an_erasure_searches_a_channel_with_many_deletes_whole);
+    tcase_add_test(tests, too_many_range_tombstones_start_the_routine_purge);
     tcase_set_timeout(tests, 60);
     suite_add_tcase(suite, tests);
     return suite;

@@ -43,6 +43,48 @@ static const char *purge(struct fixture *f, struct store_purge *purge)
     return kept == NULL ? "nothing" : kept;
 }
 
+/* Removes `count` further ranges of `length` seqs. Returns how many range tombstones that has taken. */
+static uint64_t remove_and_flush(struct fixture *f, uint32_t count, uint64_t length)
+{
+    static uint64_t seq = 1;
+    struct store_stats stats;
+    for (uint32_t i = 0; i < count; i++, seq += length + 1)
+        store_remove_messages(f->batch, 1, channel_of(2, "c"), seq, seq + length - 1);
+    fixture_write(f, false);
+    store_stats(f->store, &stats);
+    for (int i = 0; i < 2; i++) /* a flush counts the tables of the earlier ones */
+        assert_ok(store_flush(f->store, &f->why));
+    return stats.range_tombstones_in_memtables;
+}
+
+START_TEST(range_tombstones_have_a_budget)
+{
+    enum { BUDGET = 1000, SHORT = 100, LONG = 10000 };
+    struct fixture f;
+    fixture_prepare(&f, ON_ROCKS);
+    f.options.block_cache_bytes = 1 << 20;
+    assert_ok(fixture_try(&f));
+
+    /* Above half of the budget, only long ranges get a tombstone. */
+    ck_assert_uint_eq(remove_and_flush(&f, BUDGET / 2 + 1, SHORT), BUDGET / 2 + 1);
+    ck_assert_uint_eq(remove_and_flush(&f, 1, LONG - 1), 0);
+    ck_assert(!store_has_too_many_tombstones(f.store));
+    ck_assert_uint_eq(remove_and_flush(&f, BUDGET / 2, LONG), BUDGET / 2);
+    ck_assert(store_has_too_many_tombstones(f.store));
+
+    fixture_reopen(&f);
+    ck_assert(store_has_too_many_tombstones(f.store));
+
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 1);
+    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    store_purge_done(&of_slot);
+    ck_assert(!store_has_too_many_tombstones(f.store));
+    ck_assert_uint_eq(remove_and_flush(&f, 1, SHORT), 1);
+    fixture_done(&f);
+}
+END_TEST
+
 START_TEST(purged_messages_are_in_no_file)
 {
     struct fixture f;
@@ -917,6 +959,7 @@ Suite *suite_purge(void)
     Suite *suite = suite_create("purge");
     TCase *tests = tcase_create("purge");
     tcase_add_loop_test(tests, purged_messages_are_in_no_file, 0, 2);
+    tcase_add_test(tests, range_tombstones_have_a_budget);
     tcase_add_loop_test(tests, removed_delete_records_are_in_no_file, 0, 2);
     tcase_add_test(tests, several_ranges_are_purged_from_a_common_table);
     tcase_add_test(tests, a_table_around_the_slot_does_not_block_a_purge);
