@@ -20,7 +20,9 @@ enum {
      * request. */
     HTTP_CONNECTION_MEMORY_BYTES = 24 * 1024,
 
-    HTTP_UNSENT_BYTES = 128 * 1024, /* unsent data that the kernel may buffer for one connection */
+    HTTP_UNSENT_BYTES = 128 * 1024,     /* unsent data that the kernel may buffer for one connection */
+    HTTP_RECEIVE_MIN_BYTES = 64 * 1024, /* the kernel's receive buffer of a connection */
+    HTTP_RECEIVE_MAX_BYTES = 4 * 1024 * 1024,
 
     HTTP_MAX_TARGET_BYTES = 16 * 1024, /* path and query */
     HTTP_MAX_SEGMENTS = 8,             /* per path */

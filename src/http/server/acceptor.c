@@ -103,12 +103,19 @@ static bool handle_accept_error(struct loop *loop, int error_number)
     return error_number == ECONNABORTED || error_number == EINTR || error_number == EPROTO;
 }
 
-/* Limits the unsent data of a socket. Otherwise the kernel buffers several MB of a stream for a client that does not
- * read. */
-static void limit_unsent_bytes(int fd)
+/* Limits the kernel's buffers for a new connection. They would grow to several MB for a client that sends without
+ * reading, and a container counts them as the node's memory. The n-th open connection gets 1/n of what the first gets,
+ * so few clients have large windows, and many have a small sum. */
+static void limit_socket_buffers(const struct http *http, int fd)
 {
-    int bytes = HTTP_UNSENT_BYTES;
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
+    uint64_t first_bytes = HTTP_TUNED(&http->shared, max_inflight_bytes) / 8;
+    uint64_t share_bytes = first_bytes / (atomic_load(&http->shared.connections_count) + 1);
+    share_bytes = MIN(MAX(share_bytes, HTTP_RECEIVE_MIN_BYTES), HTTP_RECEIVE_MAX_BYTES);
+
+    int receive_bytes = (int)share_bytes / 2; /* Linux doubles it */
+    int unsent_bytes = MIN((int)share_bytes / 4, HTTP_UNSENT_BYTES);
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive_bytes, sizeof(receive_bytes));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent_bytes, sizeof(unsent_bytes));
 }
 
 /* Limits how long sent data may stay unacknowledged. Otherwise the kernel needs 15 minutes to close a stream whose
@@ -134,7 +141,7 @@ static bool accept_one(struct loop *loop, int listener_index)
         return handle_accept_error(loop, error_number);
     }
 
-    limit_unsent_bytes(accepted->fd);
+    limit_socket_buffers(http, accepted->fd);
     set_tcp_ack_timeout(http, accepted->fd);
 
     /* Count the connection before it is passed on, so that the next one already sees it in the limits. */

@@ -103,6 +103,34 @@ def reads_many_slots_with_large_answers(node):
         equal(sorted(next(feed)["channel_id"] for _ in LARGE_ROOMS), LARGE_ROOMS, "the channels of the feed")
 
 
+def unread_bytes(node, link):
+    """Returns what the node's kernel has received on the connection, and the node has not read."""
+    ports = [f"{port:04X}" for port in (node.port, link.getsockname()[1])]
+    with open("/proc/net/tcp", encoding="ascii") as file:
+        row = next(row for row in map(str.split, file) if [row[1][-4:], row[2][-4:]] == ports)
+    return int(row[4].split(":")[1], 16)
+
+
+def many_connections_have_small_buffers(node):
+    with contextlib.ExitStack() as stack:
+        for _ in range(64):
+            connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=PATIENCE)
+            stack.callback(connection.close)
+            connection.request("GET", "/version")
+            connection.getresponse().read()
+
+        # Uploads would make the kernel enlarge the buffer. During the stream, the node does not read from it.
+        for _ in range(4):
+            connection.request("POST", ROOM + "/messages", b" " * MIB, JSON)
+            connection.getresponse().read()
+        connection.request("GET", "/v1/channels/2/empty/messages:tail")
+        connection.sock.settimeout(0.2)
+        with contextlib.suppress(TimeoutError):
+            connection.sock.sendall(b" " * 8 * MIB)
+        unread = unread_bytes(node, connection.sock)
+        check(unread <= MIB // 8, f"the kernel keeps {unread} bytes for one connection")
+
+
 def run(context):
     settings = {"cluster": {"replica_count": 1}, "http": {"max_inflight_bytes": "32MiB", "request_timeout": "60s"}}
     holder, other = context.cluster(2, slot_count=64, settings=settings).start().nodes
@@ -118,3 +146,4 @@ def run(context):
         accepts_the_largest_batches_with_escapes(node)
         streams_pause_and_continue(node)
         reads_many_slots_with_large_answers(node)
+    many_connections_have_small_buffers(holder)
