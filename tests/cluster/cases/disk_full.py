@@ -38,7 +38,9 @@ def without_a_byte(context, client, node, disk, channels):
     then removes the ballast."""
     ballast = os.path.join(node.data_dir, "ballast")
     expect(os.path.getsize(ballast) == 24 * MIB, "the ballast file does not have 24 MiB")
+    node.pause()  # or it could remove the ballast meanwhile, and the test would fill that space too
     disk.fill(0)
+    node.resume()
     wait_until(
         lambda: not os.path.exists(ballast) or not node.is_running(),
         10,
