@@ -187,6 +187,10 @@ static bool add_all_deletes(struct store *store, struct msg *msg, const struct p
 {
     if (has_marker_above(store, part, STORE_SLOT_EXPIRED, part->before.deletes_through))
         store_purge_add_family(purge, part->slot, STORE_DEDUP);
+
+    /* Merged deleted ranges leave nothing that must be erased, but their range tombstones take memory. */
+    if (store_has_too_many_tombstones(store))
+        store_purge_add_family(purge, part->slot, STORE_DELETED);
     return add_deletes(store, part, /* channel */ NULL, max, purge) && has_all_records(msg, part);
 }
 

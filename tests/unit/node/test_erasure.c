@@ -5,6 +5,7 @@
 
 #include "helpers.h"
 #include "msg/jobs.h"
+#include "node/erasure/purge_state.h"
 #include "node/state/node_state.h"
 #include "store/internal.h"
 #include "store/rows.h"
@@ -99,15 +100,30 @@ START_TEST(only_an_erasure_is_proven_by_the_purge_of_erasures)
 }
 END_TEST
 
+static bool purge_takes_deleted_ranges(struct node *node, raft_index target)
+{
+    struct store_purge purge = {0};
+    struct purge_part part = {.target = target, .scope = PURGE_ALL};
+    purge_add_keys(node->store, node->msg, &part, /* max */ 100, &purge);
+
+    bool ret = false;
+    for (uint32_t i = 0; i < purge.ranges_count; i++)
+        ret |= purge.ranges[i].start.data[0] == STORE_DELETED;
+    store_purge_done(&purge);
+    return ret;
+}
+
 START_TEST(too_many_range_tombstones_start_the_routine_purge)
 {
     raft_index other;
     struct world *world = world_with_other_delete(&other);
     world_run(world, PURGE_MS);
     ck_assert_uint_eq(count_leftovers(world), 1);
+    ck_assert(!purge_takes_deleted_ranges(world_node(world, 1), other));
 
     struct store *store = world_node(world, 1)->store;
     atomic_store(&store->engine->table_tombstones, store->table_tombstones_max + 1);
+    ck_assert(purge_takes_deleted_ranges(world_node(world, 1), other));
     world_run(world, PURGE_MS);
     ck_assert_uint_eq(count_leftovers(world), 0);
     world_free(world);
