@@ -728,6 +728,11 @@ static void session_handle_fetch(struct session *session, const struct chunk_fet
         return;
     }
 
+    /* The peer asks for the chunk that is being read. To begin again at each repeat would never finish a slow read. */
+    bool is_next = fetch->number == session->next_chunk && bytes_is_equal(fetch->cursor, buf_bytes(&session->cursor));
+    if (is_next && session->is_job_running)
+        return;
+
     /* In three cases, the session must move to the peer's cursor before it reads on. start_next_chunk does the seek.
      * - A chunk was lost, and must be read again.
      * - The peer is ahead: for example, the session went back for chunks that seemed lost, but they did arrive.

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "helpers.h"
+#include "node/limits.h"
 #include "node/catchup/catchup.h"
 #include "node/checks/state.h"
 #include "node/erasure/erasure.h"
@@ -208,6 +209,28 @@ START_TEST(a_replica_applies_its_log_before_it_gets_rows)
     expect_equal(world);
     ck_assert_uint_eq(catchups(world, NODE_BY_FULL), 0);
     ck_assert_uint_eq(catchups(world, NODE_BY_DELTA), 1);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_chunk_that_is_slow_to_read_is_sent)
+{
+    node_id leader;
+    struct world *world = short_world(7, 0, &leader);
+    node_id away = node_after(leader, 3);
+    world_crash(world, away, MEMDISK_KEEP_ALL);
+    send_many(world, leader, 100);
+    world_run(world, 5000);
+
+    /* The receiver repeats its FETCH during each background job of the leader. */
+    world->machines[leader].is_background_stalled = true;
+    test_start(world, away);
+    for (int job = 0; job < 20; job++) {
+        world_run(world, 2 * NODE_CATCHUP_REFETCH_MS);
+        (void)machine_background(&world->machines[leader]);
+    }
+    ck_assert_uint_gt(metrics_of(world, leader).catchup_sent_bytes_total, 0);
+    ck_assert_uint_eq(test_count(world, away), 100);
     world_free(world);
 }
 END_TEST
@@ -1168,7 +1191,7 @@ Suite *suite_catchup(void)
         too_many_delete_records_raise_the_floor, an_operator_compacts_the_log,
         a_replica_with_older_rows_purges_them_again, a_copy_that_stalls_makes_purge_and_repair_overdue,
         an_operator_requests_a_full_install, lost_chunks_are_sent_again, chunks_on_a_slow_link_are_sent_once,
-        writes_continue_during_an_install, an_install_survives_a_change_of_leader,
+        a_chunk_that_is_slow_to_read_is_sent, writes_continue_during_an_install, an_install_survives_a_change_of_leader,
         a_chunk_of_an_ended_install_is_refused, a_repeated_end_of_an_install_leaves_no_work,
         an_install_that_meets_a_limit_fails, a_replica_serves_no_reads_during_an_install,
         a_replica_catches_up_while_appends_continue, a_replica_that_differs_from_the_majority_is_repaired,
