@@ -457,6 +457,7 @@ bool node_disk_run(struct node_disk_job *job)
 
     /* After a failed part, the later parts do nothing, but each of them is still reported to the loop. */
     if (!job->has_failed) {
+        store_count_reads(&job->node->disk->job_reads);
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
             job->err[part] = run_install_part(job, why);
@@ -473,6 +474,7 @@ bool node_disk_run(struct node_disk_job *job)
         case NODE_DISK_PARTS:
             break;
         }
+        store_count_reads(NULL);
         job->has_failed = job->err[part] != OK;
     }
 

@@ -71,7 +71,6 @@ static void fetch_fields(struct codec *codec, struct chunk_fetch *fetch)
 {
     CODEC_NUMBERS(codec, &fetch->number);
     codec_u32(codec, &fetch->credits, WIRE_CREDITS_MAX);
-    codec_check(codec, fetch->credits > 0);
     codec_block(codec, &fetch->cursor, WIRE_CURSOR_MAX_BYTES);
 }
 

@@ -21,7 +21,7 @@ enum chunk_kind { CHUNK_FETCH = 1, CHUNK_ROWS = 2, CHUNK_END = 3, CHUNK_STOP = 4
 struct chunk_fetch {
     uint64_t number;     /* of the next chunk; 0: the first */
     struct bytes cursor; /* end of the last chunk that was written; empty: the beginning */
-    uint32_t credits;    /* 1 to WIRE_CREDITS_MAX */
+    uint32_t credits;    /* at most WIRE_CREDITS_MAX. 0: a keep-alive, which asks for nothing */
 };
 
 struct chunk_row {

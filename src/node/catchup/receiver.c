@@ -278,6 +278,20 @@ static void send_fetch(struct group *group)
     catchup_send_chunk(node, receiver->sender, &chunk);
 }
 
+/* Keeps the sender's session open while this replica works on its chunks. A new session would begin a delta anew. */
+static void keep_session_alive(struct group *group)
+{
+    struct receiver *receiver = &catchup_of(group)->receiver;
+    struct node *node = group->node;
+    if (node->now_ms - receiver->last_fetch_ms < NODE_CATCHUP_IDLE_MS / 3)
+        return;
+
+    struct chunk chunk = {
+        .kind = CHUNK_FETCH, .slot = group->slot, .session = receiver->install.session, .term = receiver->term};
+    receiver->last_fetch_ms = node->now_ms;
+    catchup_send_chunk(node, receiver->sender, &chunk);
+}
+
 /* Counts and logs a chunk that is dropped. The sender is not told. */
 static void drop_chunk(struct group *group, const struct chunk *chunk, node_id from, const char *reason)
 {
@@ -834,8 +848,10 @@ void receiver_tick(struct node *node)
             continue;
 
         /* While the disk thread still works on the install, a lack of progress does not mean that a chunk is lost. */
-        if (receiver->is_finishing || receiver->pending_ops > 0)
+        if (receiver->is_finishing || receiver->pending_ops > 0) {
+            keep_session_alive(group);
             continue;
+        }
 
         if (raft_current_term(group->raft) != receiver->term) {
             receiver->has_stopped_fetching = true; /* the sender is no longer the leader */

@@ -68,7 +68,7 @@ struct session {
     struct msg_source *source; /* owned */
     struct msg_source_info info;
     struct msg_source_estimate estimate;
-    struct buf cursor;      /* where chunk next_chunk begins */
+    struct buf cursor;      /* where chunk next_chunk begins. The job only reads these two, so the loop may too */
     struct buf next_cursor; /* where chunk next_chunk ends */
     struct buf frame;       /* the chunk, encoded */
     struct chunk_end end;   /* valid if has_read_all */
@@ -758,12 +758,16 @@ static bool session_accepts(const struct session *session, const struct chunk *c
 void sender_handle_fetch(struct node *node, node_id from, const struct chunk *chunk)
 {
     struct session *session = session_find(node, chunk->slot, from);
+    bool is_keep_alive = chunk->fetch.credits == 0;
     if (session == NULL || !session_accepts(session, chunk)) {
-        send_stop(node, from, chunk->slot, chunk->session, chunk->term, ERR_NOT_FOUND);
+        if (!is_keep_alive) /* the peer may have all chunks, and can then finish alone */
+            send_stop(node, from, chunk->slot, chunk->session, chunk->term, ERR_NOT_FOUND);
         return;
     }
 
     session->heard_ms = node->now_ms;
+    if (is_keep_alive)
+        return;
     session->state = SESSION_STREAMING;
     session_handle_fetch(session, &chunk->fetch);
 }

@@ -727,9 +727,12 @@ static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
 /* Stops the node and returns true if the running disk job has made no progress for too long. */
 static bool fail_if_stuck(struct node *node, uint64_t job_age_ms)
 {
-    /* A job that still applies entries is not stuck, however long it takes. Hundreds of expensive commands can be
-     * committed at once, and a restart would only have to apply them again. */
-    if (atomic_exchange_explicit(&node->disk->has_applied, false, memory_order_relaxed))
+    /* A job that still applies entries or reads rows is not stuck, however long it takes. What clients have stored
+     * decides the cost of both, and a restart would only have to repeat them. */
+    unsigned reads = atomic_load_explicit(&node->disk->job_reads, memory_order_relaxed);
+    bool has_read = reads != node->disk->seen_job_reads;
+    node->disk->seen_job_reads = reads;
+    if (atomic_exchange_explicit(&node->disk->has_applied, false, memory_order_relaxed) || has_read)
         node->disk->progress_age_ms = job_age_ms;
     uint64_t waited_ms = job_age_ms - node->disk->progress_age_ms;
 

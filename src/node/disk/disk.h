@@ -131,7 +131,9 @@ struct disk {
     /* When in_flight was submitted, when the disk last hung, and when reads were last late */
     uint64_t in_flight_since_ms, last_hang_ms, last_late_read_ms;
     atomic_bool has_applied;  /* set by the disk thread after each entry that it applies; cleared by disk_watch */
-    uint64_t progress_age_ms; /* the age of in_flight when disk_watch last found has_applied set */
+    atomic_uint job_reads;    /* store_count_reads of the disk jobs */
+    unsigned seen_job_reads;  /* by disk_watch */
+    uint64_t progress_age_ms; /* the age of in_flight when disk_watch last saw it apply or read */
     uint64_t backlog_age_ms;  /* likewise for store_is_backlogged */
     bool is_hanging;          /* a write or a read is overdue now */
     bool is_slow;             /* a write or a read was overdue within the last NODE_DISK_CALM_MS */

@@ -5,10 +5,11 @@
 #include <stdlib.h>
 
 #include "helpers.h"
-#include "node/limits.h"
 #include "node/catchup/catchup.h"
 #include "node/checks/state.h"
+#include "node/disk/disk.h"
 #include "node/erasure/erasure.h"
+#include "node/limits.h"
 #include "node/state/node_state.h"
 #include "wire/chunk.h"
 #include "wire/frame.h"
@@ -231,6 +232,40 @@ START_TEST(a_chunk_that_is_slow_to_read_is_sent)
     }
     ck_assert_uint_gt(metrics_of(world, leader).catchup_sent_bytes_total, 0);
     ck_assert_uint_eq(test_count(world, away), 100);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_chunk_that_is_slow_to_merge_ends_neither_node_nor_session)
+{
+    node_id leader;
+    struct world *world = short_world(7, /* chunk_rows */ 10, &leader);
+    node_id away = node_after(leader, 3);
+    world_crash(world, away, MEMDISK_KEEP_ALL);
+    send_many(world, leader, 100);
+    world_run(world, 5000);
+
+    /* Let the leader work in steps, until its first chunk is on the way. */
+    world->machines[leader].is_background_stalled = true;
+    test_start(world, away);
+    for (int job = 0; job < 100 && metrics_of(world, leader).catchup_sent_bytes_total == 0; job++) {
+        world_run(world, 100);
+        (void)machine_background(&world->machines[leader]);
+    }
+    world->machines[leader].is_background_stalled = false;
+
+    /* The receiver's disk job takes longer than a disk may hang, but reads a row each second. */
+    world->machines[away].is_disk_stalled = true;
+    for (int ms = 0; ms < 2 * NODE_DISK_STUCK_MS; ms += 1000) {
+        atomic_fetch_add(&world_node(world, away)->disk->job_reads, 2);
+        world_run(world, 1000);
+        ck_assert_int_eq(world->machines[away].fatal, OK);
+    }
+    ck_assert_uint_eq(metrics_of(world, leader).catchup_failed_total, 0);
+
+    world->machines[away].is_disk_stalled = false;
+    world_run(world, 5000);
+    expect_equal(world);
     world_free(world);
 }
 END_TEST
@@ -1191,7 +1226,8 @@ Suite *suite_catchup(void)
         too_many_delete_records_raise_the_floor, an_operator_compacts_the_log,
         a_replica_with_older_rows_purges_them_again, a_copy_that_stalls_makes_purge_and_repair_overdue,
         an_operator_requests_a_full_install, lost_chunks_are_sent_again, chunks_on_a_slow_link_are_sent_once,
-        a_chunk_that_is_slow_to_read_is_sent, writes_continue_during_an_install, an_install_survives_a_change_of_leader,
+        a_chunk_that_is_slow_to_read_is_sent, a_chunk_that_is_slow_to_merge_ends_neither_node_nor_session,
+        writes_continue_during_an_install, an_install_survives_a_change_of_leader,
         a_chunk_of_an_ended_install_is_refused, a_repeated_end_of_an_install_leaves_no_work,
         an_install_that_meets_a_limit_fails, a_replica_serves_no_reads_during_an_install,
         a_replica_catches_up_while_appends_continue, a_replica_that_differs_from_the_majority_is_repaired,

@@ -161,10 +161,6 @@ START_TEST(invalid_chunks_are_refused)
         "0100"
         "0000000000000000"
         "00"
-        "000000", /* a fetch without credits */
-        "0100"
-        "0000000000000000"
-        "00"
         "004100", /* too many credits */
         "0100"
         "0000000000000000"
