@@ -518,6 +518,7 @@ void disk_hand_over(struct node *node)
     disk->in_flight = job;
     disk->in_flight_since_ms = node->now_ms;
     disk->progress_age_ms = disk->backlog_age_ms = 0;
+    disk->seen_job_reads = atomic_load_explicit(&disk->job_reads, memory_order_relaxed);
     atomic_store_explicit(&disk->has_applied, false, memory_order_relaxed);
     node->world.disk_submit(node->world.arg, job);
 }
@@ -734,7 +735,7 @@ static bool fail_if_stuck(struct node *node, uint64_t job_age_ms)
     node->disk->seen_job_reads = reads;
     if (atomic_exchange_explicit(&node->disk->has_applied, false, memory_order_relaxed) || has_read)
         node->disk->progress_age_ms = job_age_ms;
-    uint64_t waited_ms = job_age_ms - node->disk->progress_age_ms;
+    uint64_t waited_ms = job_age_ms - MIN(node->disk->progress_age_ms, job_age_ms); /* see disk_discount_pause */
 
     /* A wait for a compaction is backpressure, which any client can cause on a healthy disk. Ask late, because the
      * question takes a lock that a hung thread might hold. */
@@ -745,7 +746,7 @@ static bool fail_if_stuck(struct node *node, uint64_t job_age_ms)
         node_fail(node, ERR_DISK_FAILED, "a write has waited for a compaction for 15 minutes");
         return true;
     }
-    if (MIN(waited_ms, job_age_ms - node->disk->backlog_age_ms) > NODE_DISK_STUCK_MS) {
+    if (waited_ms > NODE_DISK_STUCK_MS && job_age_ms > node->disk->backlog_age_ms + NODE_DISK_STUCK_MS) {
         node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
         return true;
     }
