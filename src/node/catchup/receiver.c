@@ -286,6 +286,11 @@ static void keep_session_alive(struct group *group)
     if (node->now_ms - receiver->last_fetch_ms < NODE_CATCHUP_IDLE_MS / 3)
         return;
 
+    /* The session holds a snapshot, which blocks the sender's purges. A disk job that hangs stops this node, but a
+     * prefetch can hang for ever. */
+    if (node->disk->is_read_hanging)
+        return;
+
     struct chunk chunk = {
         .kind = CHUNK_FETCH, .slot = group->slot, .session = receiver->install.session, .term = receiver->term};
     receiver->last_fetch_ms = node->now_ms;

@@ -766,7 +766,8 @@ void disk_watch(struct node *node)
     /* The disk *hangs* while the running disk job or a single read takes too long. The node must not lead then. */
     bool write_hangs = job_age_ms > NODE_DISK_SLOW_MS;
     enum raft_may_lead may_lead_before = may_lead_now(node);
-    node->disk->is_hanging = write_hangs || reads.hung_ms > NODE_READ_HUNG_MS;
+    node->disk->is_read_hanging = reads.hung_ms > NODE_READ_HUNG_MS;
+    node->disk->is_hanging = write_hangs || node->disk->is_read_hanging;
 
     /* A hang raises the alarm, which ends only after some time without hangs. */
     update_is_slow(node, write_hangs, write_hangs ? job_age_ms : reads.hung_ms);

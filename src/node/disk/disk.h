@@ -136,6 +136,7 @@ struct disk {
     uint64_t progress_age_ms; /* the age of in_flight when disk_watch last saw it apply or read */
     uint64_t backlog_age_ms;  /* likewise for store_is_backlogged */
     bool is_hanging;          /* a write or a read is overdue now */
+    bool is_read_hanging;     /* a read is overdue now */
     bool is_slow;             /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
     bool upkeep_due;          /* the next job must have the part UPKEEP */
     bool has_late_read_alarm; /* slow_disk is raised because reads were late, or races were lost */

@@ -214,14 +214,21 @@ START_TEST(a_replica_applies_its_log_before_it_gets_rows)
 }
 END_TEST
 
-START_TEST(a_chunk_that_is_slow_to_read_is_sent)
+/* Stops a follower, and returns it. It misses 100 messages, which then leave the log. */
+static node_id leave_follower_behind(struct world *world, node_id leader)
 {
-    node_id leader;
-    struct world *world = short_world(7, 0, &leader);
     node_id away = node_after(leader, 3);
     world_crash(world, away, MEMDISK_KEEP_ALL);
     send_many(world, leader, 100);
     world_run(world, 5000);
+    return away;
+}
+
+START_TEST(a_chunk_that_is_slow_to_read_is_sent)
+{
+    node_id leader;
+    struct world *world = short_world(7, /* chunk_rows: default */ 0, &leader);
+    node_id away = leave_follower_behind(world, leader);
 
     /* The receiver repeats its FETCH during each background job of the leader. */
     world->machines[leader].is_background_stalled = true;
@@ -236,14 +243,33 @@ START_TEST(a_chunk_that_is_slow_to_read_is_sent)
 }
 END_TEST
 
+START_TEST(a_receiver_whose_read_hangs_loses_its_session)
+{
+    node_id leader;
+    struct world *world = short_world(7, /* chunk_rows */ 10, &leader);
+    send_many(world, leader, 500); /* with so much in common the leader sends a delta, whose chunks are prefetched */
+    world_run(world, 2000);
+    node_id away = leave_follower_behind(world, leader);
+
+    /* The prefetch for the first chunk never ends. The leader must not keep its snapshot, which blocks purges. */
+    test_start(world, away);
+    world->machines[away].are_reads_stalled = true;
+    world_run(world, NODE_READ_HUNG_MS + 2 * NODE_CATCHUP_IDLE_MS);
+    ck_assert_uint_gt(metrics_of(world, leader).catchup_sent_bytes_total, 0);
+    ck_assert_uint_gt(metrics_of(world, leader).catchup_failed_total, 0);
+
+    world->machines[away].are_reads_stalled = false;
+    world_run(world, 6 * NODE_CATCHUP_IDLE_MS);
+    expect_equal(world);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_chunk_that_is_slow_to_merge_ends_neither_node_nor_session)
 {
     node_id leader;
     struct world *world = short_world(7, /* chunk_rows */ 10, &leader);
-    node_id away = node_after(leader, 3);
-    world_crash(world, away, MEMDISK_KEEP_ALL);
-    send_many(world, leader, 100);
-    world_run(world, 5000);
+    node_id away = leave_follower_behind(world, leader);
 
     /* Let the leader work in steps, until its first chunk is on the way. */
     world->machines[leader].is_background_stalled = true;
@@ -1226,12 +1252,13 @@ Suite *suite_catchup(void)
         too_many_delete_records_raise_the_floor, an_operator_compacts_the_log,
         a_replica_with_older_rows_purges_them_again, a_copy_that_stalls_makes_purge_and_repair_overdue,
         an_operator_requests_a_full_install, lost_chunks_are_sent_again, chunks_on_a_slow_link_are_sent_once,
-        a_chunk_that_is_slow_to_read_is_sent, a_chunk_that_is_slow_to_merge_ends_neither_node_nor_session,
-        writes_continue_during_an_install, an_install_survives_a_change_of_leader,
-        a_chunk_of_an_ended_install_is_refused, a_repeated_end_of_an_install_leaves_no_work,
-        an_install_that_meets_a_limit_fails, a_replica_serves_no_reads_during_an_install,
-        a_replica_catches_up_while_appends_continue, a_replica_that_differs_from_the_majority_is_repaired,
-        a_leader_that_differs_hands_over, a_quarantined_leader_sends_no_rows, a_quarantine_outlasts_a_delta,
+        a_chunk_that_is_slow_to_read_is_sent, a_receiver_whose_read_hangs_loses_its_session,
+        a_chunk_that_is_slow_to_merge_ends_neither_node_nor_session, writes_continue_during_an_install,
+        an_install_survives_a_change_of_leader, a_chunk_of_an_ended_install_is_refused,
+        a_repeated_end_of_an_install_leaves_no_work, an_install_that_meets_a_limit_fails,
+        a_replica_serves_no_reads_during_an_install, a_replica_catches_up_while_appends_continue,
+        a_replica_that_differs_from_the_majority_is_repaired, a_leader_that_differs_hands_over,
+        a_quarantined_leader_sends_no_rows, a_quarantine_outlasts_a_delta,
         every_node_knows_at_once_who_has_applied_a_delete, a_replica_that_is_down_is_reported_as_unchecked);
     TCase *loops = tcase_create("loops");
     tcase_set_timeout(loops, 120);
