@@ -35,7 +35,6 @@ static void tick_groups(struct node *node, unsigned ticks)
 static void run_work_of_each_second(struct node *node)
 {
     node->driver->last_each_second_ms = node->now_ms;
-    peers_each_second(node);
     disk_want_upkeep(node); /* has the disk thread measure the free space */
     upkeep_each_second(node);
     delete_jobs_each_second(node);
@@ -148,6 +147,8 @@ void node_turn(struct node *node)
         return;
 
     node_update_clock(node);
+    peers_turn(node);
+
     /* Any thread that reads the store may have met a disk failure. */
     if (atomic_load_explicit(&node->read_failed, memory_order_relaxed)) {
         node_fail(node, ERR_DISK_FAILED, "the disk failed a read");

@@ -82,16 +82,17 @@ void peers_lost(struct node *node, node_id id)
     }
 }
 
-void peers_each_second(struct node *node)
+void peers_turn(struct node *node)
 {
     for (uint32_t i = 0; i < node->peers_count; i++) {
         struct peer *peer = &node->peers[i];
-        uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
 
-        /* Skip a peer whose link is broken: it stays down until peers_heard is called. Also skip data that is newer
-         * than node->now_ms, the event loop's cached time: now_ms - contact_ms would wrap around, and the peer would
-         * seem to be down. */
-        if (!peer->is_link_broken && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
+        /* Data can be newer than node->now_ms, the loop's cached time. now_ms - contact_ms must not wrap around. */
+        uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
+        heard_ms = MIN(heard_ms, node->now_ms);
+
+        /* A peer whose link is broken stays down until peers_heard is called. */
+        if (!peer->is_link_broken && heard_ms > peer->contact_ms) {
             mutex_lock(&node->view_lock);
             peer->contact_ms = heard_ms;
             mutex_unlock(&node->view_lock);

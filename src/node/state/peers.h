@@ -50,9 +50,10 @@ uint32_t peers_count_wanted_copies(const struct node *node);
 
 void peers_heard(struct node *node, node_id id); /* records that data has arrived from the peer */
 void peers_lost(struct node *node, node_id id);  /* records that the link to the peer broke */
-/* Asks the network layer when any data last arrived from each peer, and records that as the last contact. Call it each
- * second. Nodes that share no slot exchange no Raft packets, and would otherwise seem to be down. */
-void peers_each_second(struct node *node);
+/* Asks the network layer when any data last arrived from each peer, and records that as the last contact. Call it in
+ * each turn, before calls are routed. Nodes that share no slot may exchange nothing but pings, so any delay here adds
+ * to the interval of the pings, and can make a healthy peer seem down. */
+void peers_turn(struct node *node);
 
 /* Records what the peer has reported about itself in a successful handshake. */
 void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_hello *hello);

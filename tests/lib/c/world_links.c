@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "net/limits.h"
 #include "world.h"
 
 struct greeting {
@@ -200,7 +201,12 @@ uint64_t machine_heard_ms(void *arg, node_id peer)
     const struct machine *machine = arg;
     const struct machine *other = &machine->world->machines[peer];
     bool is_met = machine->met_boots[peer] == other->boots;
-    return is_met && is_linked(machine, other) ? machine_now_ms(machine) : 0;
+    if (!is_met || !is_linked(machine, other))
+        return 0;
+
+    /* An idle link carries only pings, and the timer that sends them may be almost one check late. */
+    uint64_t now_ms = machine_now_ms(machine);
+    return MAX(now_ms - now_ms % (NET_PING_MS + NET_CHECK_MS * 9 / 10), 1);
 }
 
 void machine_set_identity(void *arg, const struct cluster_identity *identity)

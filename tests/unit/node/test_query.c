@@ -8,6 +8,7 @@
 #include "helpers.h"
 #include "msg/remote.h"
 #include "node/calls/admin_codec.h"
+#include "node/state/node_state.h"
 #include "wire/call.h"
 #include "wire/frame.h"
 
@@ -460,6 +461,28 @@ END_TEST
 
 /* Streams read the store directly. A node without a replica must report that, instead of an
  * empty result. */
+START_TEST(nodes_that_share_no_slot_see_each_other_as_up)
+{
+    enum { FOUNDING_MS = 5000, WATCH_MS = 30000, STEP_MS = 10 };
+
+    /* With one replica there are no Raft packets. Only pings show that the other node is alive. */
+    struct world_options options;
+    world_options_init(&options, /* nodes */ 2, /* seed */ 12);
+    options.node.replica_count = 1;
+    struct world *world = world_new(&options);
+    test_start(world, 1);
+    test_start(world, 2);
+    world_run(world, FOUNDING_MS);
+
+    /* A node that seems down for a moment gets no forwarded calls, so clients would get ERR_NO_LEADER. */
+    for (int ms = 0; ms < WATCH_MS; ms += STEP_MS) {
+        world_run(world, STEP_MS);
+        ck_assert(node_peer_is_up(world_node(world, 2), 1));
+    }
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_node_without_a_replica_refuses_instead_of_showing_nothing)
 {
     struct world_options options;
@@ -537,5 +560,5 @@ Suite *suite_query(void)
                       invalid_requests_of_a_peer_are_refused, the_loop_reads_only_short_pages_from_memory,
                       reads_for_other_nodes_take_turns, a_read_for_another_node_waits_for_room_on_the_link,
                       a_read_follows_a_change_of_leader, a_node_without_a_replica_refuses_instead_of_showing_nothing,
-                      a_forwarded_call_keeps_the_arguments_of_its_kind);
+                      nodes_that_share_no_slot_see_each_other_as_up, a_forwarded_call_keeps_the_arguments_of_its_kind);
 }
