@@ -4,12 +4,19 @@ import base64
 import os
 import re
 import socket
+import time
 import urllib.parse
 
 from tests.lib import BIN, ROOT, Connection, Reply, equal, run
 
 MAKE_CERTS = os.path.join(ROOT, "scripts", "make-certs")
 NDJSON = {"Content-Type": "application/x-ndjson"}
+
+
+def seconds_ago(seconds):
+    """Returns a timestamp. A short sleep cannot put messages in order, because the cluster time of each node may be
+    wrong by half a round trip."""
+    return int((time.time() - seconds) * 1000)
 
 
 class Client(Connection):

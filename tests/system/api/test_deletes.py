@@ -9,7 +9,7 @@ import time
 
 from tests.lib import LETHE_BENCH, Daemon, Failure, check, equal, spans, wait_job, wait_until
 
-from .lib import Client, path_of, seqs
+from .lib import Client, path_of, seconds_ago, seqs
 
 
 def filled(client, name, count=20):
@@ -399,8 +399,10 @@ def test_repeated_by_its_ranges(daemon):
     for number, form in enumerate(
         ({"keep": 0}, {"keep": 5}, {"before": "-0s"}, {"start_seq": 1, "end_seq": 99, "clamp": True})
     ):
-        channel, path = filled(client, f"delete-again-{number}")
-        time.sleep(0.05)  # the messages are older than "-0s" by at least a millisecond
+        channel = (2, f"delete-again-{number}")
+        path = path_of(channel)
+        for _ in range(20):
+            client.send(channel, timestamp=seconds_ago(60))
         ranges = client.post(f"{path}/deletes", {**form, "dry_run": True}, expect=200).json["ranges"]
         for _ in range(2):
             client.send(channel)

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pages, cursors, consistency."""
-import time
 
 from tests.lib import check, equal
 
-from .lib import Client, path_of, seqs
+from .lib import Client, path_of, seconds_ago, seqs
 
 CHANNEL = (2, "read")
 PATH = path_of(CHANNEL) + "/messages"
@@ -146,8 +145,7 @@ def test_consistency(daemon):
 def test_time_bounds(daemon):
     client, channel = Client(daemon), (2, "times")
     path = path_of(channel) + "/messages"
-    first = client.send(channel)
-    time.sleep(0.02)
+    first = client.send(channel, timestamp=seconds_ago(60))
     second = client.send(channel)
     check(second["timestamp"] > first["timestamp"])
     equal(seqs(client.page(channel, f"since={second['timestamp']}")), [2])

@@ -4,20 +4,19 @@ import itertools
 import json
 import os
 import subprocess
-import time
 
 from tests.lib import LETHECTL, Daemon, check, equal, wait_job, wait_until
 
-from .lib import Client
+from .lib import Client, seconds_ago
 from .test_access import Guarded, make_token
 
 ROUTES = ["/v1/messages:count", "/v1/messages:export", "/v1/messages:delete"]
 CHANNELS = [(2, "room-1"), (2, "room-10"), (2, "room-2"), (3, "room-1"), (2, "other")]
 
 
-def messages(payload):
+def messages(payload, **members):
     return [
-        {"channel_type": kind, "channel_id": name, "from_uid": user, "payload": payload}
+        {"channel_type": kind, "channel_id": name, "from_uid": user, "payload": payload, **members}
         for (kind, name), user in itertools.product(CHANNELS, ["ann", "bob", "eve"])
     ]
 
@@ -47,8 +46,7 @@ def export(client, selector, query=""):
 def test_count_export_and_delete_agree(_daemon):
     with Daemon() as daemon:
         client = Client(daemon)
-        client.post("/v1/messages:batch", {"messages": messages("old")}, expect=200)
-        time.sleep(0.01)
+        client.post("/v1/messages:batch", {"messages": messages("old", timestamp=seconds_ago(60))}, expect=200)
         client.post("/v1/messages:batch", {"messages": messages("new")}, expect=200)
         between = min(line["timestamp"] for line in export(client, {"all": True}) if line["payload"] == "new")
         left = {key(message) for message in messages("old") + messages("new")}

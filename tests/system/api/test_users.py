@@ -10,7 +10,7 @@ import urllib.parse
 
 from tests.lib import LETHECTL, STEADY, Daemon, TemporaryCluster, check, equal, retry, wait_job, wait_until
 
-from .lib import Client, seqs
+from .lib import Client, seconds_ago, seqs
 from .test_access import Guarded, logged, make_token
 
 # Names that a message can have as its sender.
@@ -21,11 +21,11 @@ def block_of(name):
     return "/v1/blocks/" + urllib.parse.quote(name, safe="")
 
 
-def write(client, name, channels=3, messages=4, kind=2, prefix="users"):
+def write(client, name, channels=3, messages=4, kind=2, prefix="users", **members):
     """Sends messages of this user, and as many of bob between them. Returns the channels."""
     rooms = [(kind, f"{prefix}-{abs(hash(name)) % 10**9}-{n}") for n in range(channels)]
     items = [
-        {"channel_type": room[0], "channel_id": room[1], "payload": f"{n}", "from_uid": sender}
+        {"channel_type": room[0], "channel_id": room[1], "payload": f"{n}", "from_uid": sender, **members}
         for room in rooms
         for n in range(messages)
         for sender in (name, "bob")
@@ -84,11 +84,10 @@ def test_counts_and_deletes(daemon):
 
 def test_filters(daemon):
     client = Client(daemon)
-    write(client, "eve", prefix="work")
-    write(client, "eve", prefix="home")
-    write(client, "eve", prefix="home", kind=3, channels=1)
-    between = int(time.time() * 1000) + 1
-    time.sleep(0.01)
+    between = seconds_ago(60)
+    write(client, "eve", prefix="work", timestamp=between - 1)
+    write(client, "eve", prefix="home", timestamp=between - 1)
+    write(client, "eve", prefix="home", kind=3, channels=1, timestamp=between - 1)
     write(client, "eve", prefix="home", kind=4, messages=1)
     for more, wanted in [
         ({}, (31, 10)),

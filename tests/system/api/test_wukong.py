@@ -6,7 +6,7 @@ import zlib
 
 from tests.lib import check, equal
 
-from .lib import Client, path_of
+from .lib import Client, path_of, seconds_ago
 
 GROUP = {"channel_id": "wk-group", "channel_type": 2}
 MESSAGE_KEYS = [
@@ -46,7 +46,7 @@ def refused(client, path, body, status=400):
 
 
 def test_send(daemon):
-    client, before = Client(daemon), int(time.time())
+    client, before = Client(daemon), seconds_ago(1) // 1000
     body = {
         "header": {"no_persist": 0, "red_dot": 1, "sync_once": 0},
         "client_msg_no": "wk-1",
