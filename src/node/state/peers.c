@@ -52,6 +52,18 @@ uint32_t peers_count_wanted_copies(const struct node *node)
     return MIN(holders, node->published_replica_count);
 }
 
+/* Records that data arrived from the peer at at_ms, which must not be before its last contact. */
+static void record_contact(struct node *node, struct peer *peer, uint64_t at_ms)
+{
+    mutex_lock(&node->view_lock);
+    bool was_down = peer->up_ms == 0 || at_ms - peer->contact_ms >= NODE_PEER_SILENT_MS;
+    if (was_down)
+        peer->up_ms = at_ms; /* the peer's uninterrupted uptime counts from here */
+    peer->is_link_broken = false;
+    peer->contact_ms = at_ms;
+    mutex_unlock(&node->view_lock);
+}
+
 void peers_heard(struct node *node, node_id id)
 {
     struct peer *peer = node_find_peer(node, id);
@@ -59,16 +71,8 @@ void peers_heard(struct node *node, node_id id)
         return;
 
     /* now_ms is the same for all packets of one iteration of the loop, so only the first needs to take the lock. */
-    if (!peer->is_link_broken && peer->contact_ms == node->now_ms)
-        return;
-
-    mutex_lock(&node->view_lock);
-    bool was_down = peer->up_ms == 0 || node->now_ms - peer->contact_ms >= NODE_PEER_SILENT_MS;
-    if (was_down)
-        peer->up_ms = node->now_ms; /* the peer's uninterrupted uptime counts from here */
-    peer->is_link_broken = false;
-    peer->contact_ms = node->now_ms;
-    mutex_unlock(&node->view_lock);
+    if (peer->is_link_broken || peer->contact_ms != node->now_ms)
+        record_contact(node, peer, node->now_ms);
 }
 
 void peers_lost(struct node *node, node_id id)
@@ -92,11 +96,8 @@ void peers_turn(struct node *node)
         heard_ms = MIN(heard_ms, node->now_ms);
 
         /* A peer whose link is broken stays down until peers_heard is called. */
-        if (!peer->is_link_broken && heard_ms > peer->contact_ms) {
-            mutex_lock(&node->view_lock);
-            peer->contact_ms = heard_ms;
-            mutex_unlock(&node->view_lock);
-        }
+        if (!peer->is_link_broken && heard_ms > peer->contact_ms)
+            record_contact(node, peer, heard_ms);
     }
 }
 

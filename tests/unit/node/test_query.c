@@ -459,13 +459,10 @@ START_TEST(a_read_follows_a_change_of_leader)
 }
 END_TEST
 
-/* Streams read the store directly. A node without a replica must report that, instead of an
- * empty result. */
-START_TEST(nodes_that_share_no_slot_see_each_other_as_up)
+/* Creates two nodes with one replica. They exchange no Raft packets, so only pings show that the other is alive. */
+static struct world *world_without_shared_slot(void)
 {
-    enum { FOUNDING_MS = 5000, WATCH_MS = 30000, STEP_MS = 10 };
-
-    /* With one replica there are no Raft packets. Only pings show that the other node is alive. */
+    enum { FOUNDING_MS = 5000 };
     struct world_options options;
     world_options_init(&options, /* nodes */ 2, /* seed */ 12);
     options.node.replica_count = 1;
@@ -473,6 +470,13 @@ START_TEST(nodes_that_share_no_slot_see_each_other_as_up)
     test_start(world, 1);
     test_start(world, 2);
     world_run(world, FOUNDING_MS);
+    return world;
+}
+
+START_TEST(nodes_that_share_no_slot_see_each_other_as_up)
+{
+    enum { WATCH_MS = 30000, STEP_MS = 10 };
+    struct world *world = world_without_shared_slot();
 
     /* A node that seems down for a moment gets no forwarded calls, so clients would get ERR_NO_LEADER. */
     for (int ms = 0; ms < WATCH_MS; ms += STEP_MS) {
@@ -483,6 +487,35 @@ START_TEST(nodes_that_share_no_slot_see_each_other_as_up)
 }
 END_TEST
 
+static uint64_t hear_nothing(void *arg, node_id peer)
+{
+    (void)arg;
+    (void)peer;
+    return 0;
+}
+
+START_TEST(a_ping_after_a_silence_restarts_the_uptime)
+{
+    struct world *world = world_without_shared_slot();
+    struct node *observer = world_node(world, 2);
+
+    /* The pings stop, but the link stays open. */
+    observer->world.heard_ms = hear_nothing;
+    world_run(world, 2 * NODE_PEER_SILENT_MS);
+    ck_assert(!node_peer_is_up(observer, 1));
+    uint64_t silent_since_ms = node_find_peer(observer, 1)->contact_ms;
+
+    /* The uptime decides when a node gets leaderships again. */
+    observer->world.heard_ms = machine_heard_ms;
+    world_run(world, NODE_PEER_SILENT_MS);
+    ck_assert(node_peer_is_up(observer, 1));
+    ck_assert_uint_gt(node_find_peer(observer, 1)->up_ms, silent_since_ms);
+    world_free(world);
+}
+END_TEST
+
+/* Streams read the store directly. A node without a replica must report that, instead of an
+ * empty result. */
 START_TEST(a_node_without_a_replica_refuses_instead_of_showing_nothing)
 {
     struct world_options options;
@@ -560,5 +593,6 @@ Suite *suite_query(void)
                       invalid_requests_of_a_peer_are_refused, the_loop_reads_only_short_pages_from_memory,
                       reads_for_other_nodes_take_turns, a_read_for_another_node_waits_for_room_on_the_link,
                       a_read_follows_a_change_of_leader, a_node_without_a_replica_refuses_instead_of_showing_nothing,
-                      nodes_that_share_no_slot_see_each_other_as_up, a_forwarded_call_keeps_the_arguments_of_its_kind);
+                      nodes_that_share_no_slot_see_each_other_as_up, a_ping_after_a_silence_restarts_the_uptime,
+                      a_forwarded_call_keeps_the_arguments_of_its_kind);
 }
