@@ -7,7 +7,7 @@ import re
 import sys
 
 import tests.lib
-from tests.lib import Daemon, Failure, Runner, equal, free_port
+from tests.lib import PATIENCE, Daemon, Failure, Runner, equal, free_port, wait_until
 from tests.lib.programs import die_with_parent
 
 from .run import FORK, MODULES, tests_of
@@ -61,8 +61,16 @@ class DaemonWithoutReplica(Daemon):
             stack.push(super().__exit__)
             for slot, holder in enumerate(self.holders):
                 equal(holder.wait_ready().ask("GET", f"/v1/slots/{slot}/local").json["replica_state"], "normal")
+            wait_until(self.is_time_confirmed, PATIENCE, "the nodes have confirmed the time", pause=0.05)
             self.running = stack.pop_all()
         return self
+
+    def is_time_confirmed(self):
+        """A single node trusts its clock at once. A new cluster refuses deletes by age until it has compared all."""
+        reply = self.ask("GET", "/v1/alarms")
+        if reply.status in (401, 403):
+            return True  # the alarms need a token here, and the tests of tokens delete nothing by age
+        return all(alarm["kind"] != "clock_unconfirmed" for alarm in reply.json["alarms"])
 
     def __exit__(self, *fault):
         self.running.__exit__(*fault)
