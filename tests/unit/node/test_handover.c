@@ -6,6 +6,7 @@
 #include "node/disk/background.h"
 #include "node/disk/disk.h"
 #include "node/limits.h"
+#include "node/members/state.h"
 #include "node/state/node_state.h"
 #include "store/engine.h"
 #include "wire/call.h"
@@ -778,6 +779,60 @@ START_TEST(a_leader_that_dies_soon_after_a_handover_is_missed_at_once)
 }
 END_TEST
 
+/* Runs the balancer once, and returns how many leaderships the node is then handing over. */
+static uint32_t balance_once(struct node *node)
+{
+    node->options.balance = true;
+    balance_each_second(node);
+    node->options.balance = false;
+
+    uint32_t ret = 0;
+    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+        struct raft_status status;
+        raft_status(node->groups[slot].raft, &status);
+        ret += status.transferring;
+    }
+    return ret;
+}
+
+START_TEST(leaders_stay_while_that_of_another_slot_is_unknown)
+{
+    enum { NODES = 4, SLOTS = 4, SETTLE_MS = 5000 };
+    struct world_options options;
+    world_options_init(&options, NODES, /* seed */ 1);
+    options.node.slot_count = SLOTS;
+    options.node.replica_count = 3;
+    options.node.balance = false;
+    struct world *world = test_world_of(&options, NULL);
+    world_run(world, SETTLE_MS);
+
+    /* Node 1 leads its three slots, which is too many. It has no replica of the fourth. */
+    struct node *node = world_node(world, 1);
+    struct group *fourth = NULL;
+    for (slot_id slot = 0; slot < SLOTS; slot++) {
+        if (atomic_load(&node->groups[slot].holds)) {
+            struct test_call transfer;
+            ck_assert_int_eq(test_call_transfer(world, 1, &transfer, slot, /* to */ 1, SETTLE_MS), OK);
+            expect_ok(world, &transfer, SETTLE_MS);
+        } else {
+            fourth = &node->groups[slot];
+        }
+    }
+    ck_assert_ptr_nonnull(fourth);
+    world_run(world, SETTLE_MS);
+
+    /* The fourth slot has just been announced without a leader, so the counts of leaders are incomplete. */
+    node_id leader = fourth->reported_leader;
+    fourth->reported_leader = 0;
+    fourth->handover_ms = node->now_ms;
+    ck_assert_uint_eq(balance_once(node), 0);
+
+    fourth->reported_leader = leader;
+    ck_assert_uint_gt(balance_once(node), 0);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_handover(void)
 {
     return UNIT_SUITE(
@@ -789,7 +844,8 @@ Suite *suite_handover(void)
         a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
         a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
         a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
-        leaders_stay_when_balancing_is_off, a_peer_that_answers_rarely_counts_as_up, a_handover_is_no_outage,
+        leaders_stay_when_balancing_is_off, leaders_stay_while_that_of_another_slot_is_unknown,
+        a_peer_that_answers_rarely_counts_as_up, a_handover_is_no_outage,
         a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
         a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
         a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known);
