@@ -66,7 +66,8 @@ def run(context):
             "a message is stored",
         )
     wait_until(lambda: is_compacted(cluster), PATIENCE, "the logs are compacted", pause=0.2)
-    disk.fill(48 * MIB)
+    # Enough for a compaction to begin. With much more, level 0 would fill up first, and stall the copy.
+    disk.fill(43 * MIB)
     copy_beside_a_slow_compaction(cluster, small, disk)
     for _ in range(2):
         small.start()
