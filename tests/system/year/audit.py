@@ -200,7 +200,7 @@ class Auditor:
         self.dedup_rows.add(self.life.today, time.monotonic(), dedup)
         del counts["dedup"]
 
-        # A forgotten room leaves one row for good, a deleted range under the hash of its name (docs/limits.md).
+        # A forgotten room leaves one row for good, a deleted range under the hash of its name (docs/guides/erase.md).
         ranges = [row for slot in held.rows for row in held.of(slot, "deleted")]
         forgotten = sum(row["channel_id"].startswith("\x01") for row in ranges)
         rooms = sum(tenant.ended_rooms + len(tenant.rooms()) for tenant in self.life.tenants)
