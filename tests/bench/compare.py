@@ -484,8 +484,8 @@ The systems do not all do the same work:
 - Lethe and etcd get HTTP and JSON. The others get their own protocols.
 - In *bulk writes*, Lethe gets batches of 100 messages, as one JSON document or as one line for each message (NDJSON).
   The other systems get single messages, 100 at a time on each connection. The rates count messages.
-- A *linearizable* read sees every write that was acknowledged before it. A read from the *local replica* returns what
-  one node has, which may be older.
+- A read from the local replica [may miss recent writes](reference/api.md#read-your-own-writes), unlike a linearizable
+  one.
 
 In the next three tables, the best result of each row is bold. A dash means that the workload was not measured."""
 
@@ -562,9 +562,6 @@ INTRODUCTION = """\
 This page shows what Lethe costs in CPU time and disk writes, and how its speed compares with other systems. The results
 come first, and the later sections have the methods and the details. Your machine will give other rates, so look at the
 ratios.
-
-A *node* is one server. A *send* stores one message in a *channel*, such as a chat room, and a *batch* stores many
-messages with one request. A *page* is a read of consecutive messages.
 """
 ABOUT_ORIGINS = """\
 ## How the benchmarks ran

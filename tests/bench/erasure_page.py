@@ -220,7 +220,7 @@ def result_lines(report):
         items.append(
             f"- With frequent erasures (one every {PERIOD_S} seconds), each writes"
             f" {mb_of_erasure(run, 'chat_user'):,.0f} MB.\n"
-            "  The *certificate of erasure*, the signed statement that the bytes are gone, is ready after"
+            "  The certificate of erasure is ready after"
             f" {run['chat_user']['wait_s']:.1f} seconds."
         )
     if "chat_rare" in run:
@@ -231,15 +231,15 @@ def result_lines(report):
         )
     if "routine" in run:
         items.append(
-            "- After ordinary deletes and expiry, *routine purges* remove the bytes later. They run twice a day\n"
+            "- After ordinary deletes and expiry, routine purges remove the bytes later. They run twice a day\n"
             f"  by default, which here writes {routine_ratio(run):.1f} times the size of the store each day."
         )
     if not items:
         return []
 
     return [
-        "**[Erasures](#erasures-during-sends).** An *erasure* deletes messages, and at once rewrites the files that",
-        f"contain their bytes. In this test, each erasure removes what one user wrote in {ROOMS_OF_USER} rooms.",
+        "**[Erasures](#erasures-during-sends).**",
+        f"In this test, each erasure removes what one user wrote in {ROOMS_OF_USER} rooms.",
         f"The node stores {run['gb']:.1f} GB, and gets {RATE:,} sends a second while old messages expire.",
         *(["Other programs ran on the machine, so the times are on the high side."] if was_busy else []),
         "",
@@ -249,11 +249,8 @@ def result_lines(report):
 
 
 INTRODUCTION = f"""\
-To remove the bytes of deleted messages, a node must rewrite data files. An erasure does that at once, and the routine
-purge does it later for all other deletes. This benchmark measures how much both write, and how they delay sends.
-
-An erasure first merges all newly written data into the existing files, and then rewrites the files that have the erased
-messages. So it costs more if much was written since the previous erasure, as just after the store was filled.
+This benchmark measures how much erasures and routine purges write, and how they delay sends.
+[Sizing](reference/sizing.md#erasures) explains what the costs depend on, and estimates them for larger stores.
 
 The benchmark fills the store of one node with large messages that do not compress. The node then gets {RATE:,} sends a
 second, in {ROOMS:,} rooms. Meanwhile, the benchmark erases either single messages, or users who each wrote in
@@ -262,14 +259,13 @@ second, in {ROOMS:,} rooms. Meanwhile, the benchmark erases either single messag
 In the tables:
 
 - *MB written* counts only the extra writes, compared with the same workload without erasures and purges.
-- *p99 of sends* is the time within which 99 % of the sends get their reply. The factor in parentheses compares it with
-  the same workload without erasures and purges.
+- The factor in parentheses after a p99 compares it with the same workload without erasures and purges.
 - The *load average* shows how busy [the machine](#how-the-benchmarks-ran) was. Where it is far above the
   number of cores, the machine was overloaded: trust the bytes more than the times.
 """
 ABOUT_BLOCKED = """\
-An erasure can also *block* its user: Lethe then keeps the name, and refuses new messages from that user. This table
-compares erasures with and without many such names. It comes from a separate run of the simple chat."""
+Lethe keeps the name of each user whom an erasure has blocked. This table compares erasures with and without many such
+names. It comes from a separate run of the simple chat."""
 
 
 def blocked_lines(result):

@@ -220,7 +220,7 @@ NOTES = {  # the text before the table of each part
         "fewer messages. So the pages get shorter, and their rates cannot be compared directly."
     ),
     "clients": "Each client waits for its reply before it sends again. Sends that arrive together share one fsync.",
-    "payload": "The *payload* is the content of a message. This test varies its size.",
+    "payload": "This test varies the size of the payload.",
 }
 NAMES = {
     "per_s": "sends/s",
@@ -387,12 +387,8 @@ def with_spread(row, ends, key):
 NODES_TEXT = """\
 # Growth
 
-This page shows how Lethe's capacity changes with more servers (*nodes*), more data and more clients. Use it to choose
-the size of a cluster.
-
-A *send* stores one message in a *channel*, such as a chat room. A *page* is a read of consecutive messages. The
-channels are divided among *slots* (shards), 64 by default. Three nodes have a copy of each slot, and one of them, its
-*leader*, handles the slot's writes.
+This page shows how Lethe's capacity changes with more nodes, more data and more clients. Use it to choose the size of a
+cluster. Unless stated otherwise, a cluster has the default of 64 slots, with three replicas each.
 
 ## What do more nodes give?
 
@@ -439,8 +435,6 @@ That spreads the work more evenly. A cluster can have up to 64 nodes, but no mor
 Each of the following tests varies one thing: the number of messages, slots, channels or clients, or the size of a
 message. The number of messages is tested on one node, and the rest on three. The nodes and the load generator share
 one machine, so compare the rows with each other, and expect other rates on your machines.
-
-*p50* is the median latency, and *p99* its 99th percentile.
 """
 SETTINGS_TEXT = """\
 The option [`storage.disk_jobs`](reference/options.md) chooses which thread does small disk writes. With `loop`, the
