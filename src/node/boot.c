@@ -5,14 +5,8 @@
  *   - It reads each entry above the applied index. These entries must be consecutive and intact.
  *   - The core compares the end of the log with the promise file (rule R19 in src/raft/README.md).
  *
- * If an entry is missing or damaged and the cluster has other nodes, the replica starts in amnesia: it does not vote
- * until it is up to date again. A cluster of one node refuses to start.
- *
- * Terms: a *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. The *core* is
- * the Raft algorithm, which does no I/O. The *base* of a log is the entry before its first one. The *promise file*
- * records the term, vote and last entry that this node has acknowledged, so that lost writes are noticed. An
- * *install* replaces the rows of a replica with those of the leader. A *quarantined* replica has wrong rows, and
- * serves no reads. */
+ * If an entry is missing or damaged and the cluster has other nodes, the replica starts in amnesia. A cluster of one
+ * node refuses to start. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -173,8 +167,8 @@ static void add_config(struct loaded_slot *loaded, const struct raft_config_at *
     loaded->configs[loaded->configs_count++] = *at;
 }
 
-/* Loads the slot's applied Raft configurations (its lists of members) into loaded->configs. A configuration begins as a
- * log entry. The store also keeps it in a row under the entry's index, because old entries leave the log. */
+/* Loads the slot's applied Raft configurations into loaded->configs. A configuration begins as a log entry. The store
+ * also keeps it in a row under the entry's index, because old entries leave the log. */
 static enum err read_config_rows(struct group *group, struct loaded_slot *loaded, struct store_batch *batch,
                                  struct why *why)
 {
@@ -233,9 +227,8 @@ static enum err add_first_config(struct node *node, struct group *group, struct 
     return OK;
 }
 
-/* Collects the slot's Raft configurations (lists of members) in loaded->configs, oldest first. Each configuration is a
- * log entry, and has a copy in a row of the store, because old entries leave the log. Applied configurations are read
- * from these rows, and the others from the log. Adds any corrections of the rows to batch. */
+/* Collects the slot's Raft configurations in loaded->configs, oldest first. Applied configurations are read from their
+ * rows, and the others from the log. Adds any corrections of the rows to batch. */
 static enum err load_configs(struct node *node, struct group *group, struct loaded_slot *loaded,
                              struct store_batch *batch, struct why *why)
 {
@@ -451,7 +444,7 @@ static void create_core(struct node *node, struct group *group, const struct nod
     group->durable_seq = status.durable_seq;
     group->role = status.role;
     group->leader = status.leader;
-    group_update_reliance(group, &status.config); /* records whether this node is the only voter or copy */
+    group_update_reliance(group, &status.config);
 
     if (status.amnesia) {
         log_warn("node",
@@ -503,7 +496,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         /* The only member need not wait for an election timeout. */
         if (group_is_alone(group))
             raft_campaign(group->raft);
-        group_mark_dirty(group); /* tells the event loop to process the core's first output */
+        group_mark_dirty(group);
         group_mark_stats_stale(group);
     }
 
@@ -523,12 +516,12 @@ static enum err boot_again(struct group *group, struct why *why)
     struct node *node = group->node;
 
     /* Discard the old core with its pending output, and the received payloads that were kept for that output. */
-    list_remove(&group->dirty); /* leaves the node's list of groups with pending output */
+    list_remove(&group->dirty);
     group_release_payloads(group);
     raft_free(group->raft);
     group->raft = NULL;
 
-    /* Forget what the group has cached about the old log. The tail has the newest entries in memory. */
+    /* Forget what the group has cached about the old log. */
     node->tail_bytes -= group->tail.bytes;
     tail_done(&group->tail);
     group->tail = (struct group_log_tail){0};
@@ -553,7 +546,6 @@ static enum err boot_again(struct group *group, struct why *why)
 
 enum err boot_groups(struct node *node, const struct node_boot *startup, struct why *why)
 {
-    /* Other parts of the node use this callback to reload a single slot later. */
     node->boot_again = boot_again;
 
     struct store_batch *batch = store_batch_new(node->store);

@@ -1,13 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Continues the work that has waited for the disk. The node's event loop hands its writes to a disk thread, as *jobs*.
- * When that thread reports a result, the loop calls this file. It sends the packets that had to wait for the write,
- * tells the Raft algorithm (the *core*) which log entries are now durable or applied, and answers the requests whose
- * commands are applied.
- *
- * Terms: a *group* is this node's state for one slot (a shard with its own Raft log). A *call* is a request that the
- * loop carries out asynchronously. A disk job has up to four *parts* (disk/disk.c), which are reported one by one. A
- * *run* is a sequence of committed entries of one slot. A *ticket* is the sequence number of a write that a Raft
- * core has requested. An *install* replaces the rows of a replica with those of the leader. */
+/* Continues the work that has waited for the disk. When the disk thread reports a part of a disk batch (disk/disk.c),
+ * the loop calls this file. It sends the packets that had to wait for the write, tells the cores which log entries are
+ * now durable or applied, and ends the calls whose commands are applied. */
 #include <stdlib.h>
 
 #include "node/disk/disk.h"
@@ -115,10 +109,9 @@ static void track_deletion(struct group *group, const struct disk_entry *entry)
     /* `logged` means that the command has left a record in the delete log. */
     if (result->deleted.logged) {
         group_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
-        purge_on_delete(group, &result->deleted); /* schedules the removal of the deleted bytes from the files */
+        purge_on_delete(group, &result->deleted);
     }
 
-    /* A delete job deletes many messages in steps. A proof records how far all nodes have applied and purged. */
     if (result->kind == COMMAND_DELETE_JOB)
         delete_job_changed(group, entry->index, entry->payload, result);
     if (result->kind == COMMAND_RAISE_FLOOR && result->is_unfinished)
@@ -138,7 +131,7 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
         struct disk_entry *entry = &entries[i];
 
         if (entry->result != NULL)
-            track_deletion(group, entry); /* if the entry has deleted data, starts the follow-up work */
+            track_deletion(group, entry);
 
         /* End the calls that wait for a log index up to this one. Normally that is only the call whose command is in
          * this entry. Any other call fails, because a new leader has overwritten its command. The group lists its calls
@@ -168,7 +161,7 @@ static void return_tasks_to_owners(struct list *tasks)
     }
 }
 
-/* Processes the part INSTALL of a job: reports the installs whose last rows are now written, though not yet synced,
+/* Processes the part INSTALL of a batch: reports the installs whose last rows are now written, though not yet synced,
  * and returns the part's tasks to their owners. */
 static void process_install_part(struct node *node, struct node_disk_job *job)
 {
@@ -177,10 +170,10 @@ static void process_install_part(struct node *node, struct node_disk_job *job)
     return_tasks_to_owners(&job->install_tasks);
 }
 
-/* Sets aside (parks) the group's entries that the job could not apply without a disk read, and starts to load the rows
- * that they need into memory. This is called for each unfinished run, but the first call parks all runs of the group,
- * so the later ones do nothing. Nothing is parked either if the replica is no longer complete: an install has begun
- * meanwhile, and made the entries obsolete. */
+/* Parks the group's entries that the batch could not apply without a disk read, and starts to prefetch their rows. This
+ * is called for each unfinished run, but the first call parks all runs of the group, so the later ones do nothing.
+ * Nothing is parked either if the replica is no longer complete: an install has begun meanwhile, and made the entries
+ * obsolete. */
 static void park_unapplied(struct group *group, struct disk_apply *apply)
 {
     if (disk_is_parked(group) || !replica_is_complete(group))
@@ -189,7 +182,7 @@ static void park_unapplied(struct group *group, struct disk_apply *apply)
     reads_for_parked(group);
 }
 
-/* Processes the part APPLY of a job, in which the disk thread has applied committed entries. */
+/* Processes the part APPLY of a batch, in which the disk thread has applied committed entries. */
 static void process_apply_part(struct node *node, struct node_disk_job *job)
 {
     for (uint32_t r = 0; r < job->apply.runs_count; r++) {
@@ -199,8 +192,8 @@ static void process_apply_part(struct node *node, struct node_disk_job *job)
             process_applied_run(node, run, &job->apply.entries[run->first]);
 
         /* A run ends in one of three ways. If an entry needs a damaged row, the replica halts. If an entry needs a disk
-         * read, the rest of the run is set aside until the rows are in memory. Otherwise the run is complete, and the
-         * new digest (the hash of the slot's rows) is recorded for the comparison with other replicas. */
+         * read, the rest of the run is parked. Otherwise the run is complete, and the new digest is recorded for the
+         * comparison with other replicas. */
         if (run->damage != NULL)
             damage_stops_apply(group, run->damage);
         else if (run->unapplied_count > 0)
@@ -212,7 +205,7 @@ static void process_apply_part(struct node *node, struct node_disk_job *job)
     disk_apply_clear(node, &job->apply);
 }
 
-/* Processes the part WRITE of a job. Its batch is synced, so this reports the log writes, log compactions and
+/* Processes the part WRITE of a batch. Its write batch is synced, so this reports the log writes, log compactions and
  * installs in it as durable. */
 static void process_write_part(struct node *node, struct node_disk_job *job)
 {
@@ -225,8 +218,8 @@ static void process_write_part(struct node *node, struct node_disk_job *job)
         receiver_on_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
     return_tasks_to_owners(&job->write_tasks);
 
-    /* A *renewal* rewrites the files of the Raft log, so that no removed entry stays on disk. It takes several jobs, so
-     * request the next one, unless the node is stopping (has_begun_drain). */
+    /* A renewal of the log's files takes several batches, so request the next one, unless the node is stopping
+     * (has_begun_drain). */
     if (write->continues_renewal && !node->has_begun_drain)
         disk_continue_renewal(node);
 
@@ -238,10 +231,10 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
 {
     ASSERT_THREAD(&node->loop);
     assert(job == node->disk->in_flight);
-    unsigned part = job->part_to_report; /* the first part whose result is not processed yet */
+    unsigned part = job->part_to_report;
     assert(part < NODE_DISK_PARTS);
 
-    node->now_ms = node_now_us(node) / 1000; /* refreshes the cached time for the code below */
+    node->now_ms = node_now_us(node) / 1000;
     if (job->err[part] != OK && !node->is_failed)
         node_fail(node, job->err[part], job->why[part].text);
 
@@ -266,7 +259,7 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
         }
     }
 
-    /* Advance also after a failure, so that the job returns to the node after its last part. */
+    /* Advance also after a failure, so that the batch returns to the node after its last part. */
     job->part_to_report = disk_part_from(job, part + 1);
     if (job->part_to_report == NODE_DISK_PARTS)
         node->disk->in_flight = NULL;

@@ -1,17 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The disk thread writes the Raft logs and applies committed entries to the store, so that the node's event loop
- * need not wait for the disk. The thread gets its work in *jobs*, and this file runs them. disk/disk.c builds the
- * jobs and describes their parts (INSTALL, APPLY, WRITE, UPKEEP); delivered.c processes the results on the node's
- * event loop. Thread: disk.
+/* Runs disk batches: writes the Raft logs, and applies committed entries to the store. disk/disk.c builds the batches
+ * and describes their parts (INSTALL, APPLY, WRITE, UPKEEP); delivered.c processes the results on the loop.
  *
- * Terms: a *slot* is a shard with its own Raft log, and a *run* is a sequence of committed entries of one slot. An
- * entry that needs a disk read is *parked*: it is left unapplied until other threads have read (*prefetched*) its
- * rows. The *open batch* has the changes of entries that are applied, but not yet written to the store. A *digest*
- * is a hash of a slot's rows, by which replicas are compared. A *ticket* stands for one write of a Raft core. The
- * *promise file* records what this node has acknowledged, so that lost writes are noticed. An *install* replaces the
- * rows of a replica with those of the leader. A FAILPOINT is a place at which tests can inject a fault.
- *
- * node->msg is the state machine. `reads` has the buffer for a job's reads from the Raft log, and the time spent. */
+ * Thread: disk. */
 #include "base/alloc.h"
 #include "node/disk/disk.h"
 #include "node/disk/space.h"
@@ -22,29 +13,30 @@
 #include "sys/failpoint.h"
 #include "wire/command.h"
 
-/* The loop may run jobs below this size itself. For larger jobs, the cost of waking the disk thread is negligible. */
+/* The loop may run batches below this size itself. For larger batches, the cost of waking the disk thread is
+ * negligible. */
 enum { SHORT_JOB_BYTES = 64 << 10 };
 
-/* Time that a job may spend on reading log entries from the disk; it leaves the remaining entries to the next job.
- * After a restart there can be millions, and disk_watch would mistake such a long job for a write that hangs. */
+/* Time that a batch may spend on reading log entries from the disk; it leaves the remaining entries to the next batch.
+ * After a restart there can be millions, and disk_watch would mistake such a long batch for a write that hangs. */
 enum { LOG_READS_US = NODE_DISK_SLOW_MS * 1000 / 3 };
 
 /* A slot that waits for rows loads further entries from the log only up to this size. */
 enum { LOADED_AHEAD_BYTES = 256 << 10 };
 
-/* The state of one job's reads from the Raft log: a buffer, and the time that the reads have taken. */
+/* The state of one batch's reads from the Raft log: a buffer, and the time that the reads have taken. */
 struct log_reads {
     struct store_value value;
     uint64_t spent_us;
 };
 
-/* Returns whether the entry is in memory already, or the job still has time to read it from the log. */
+/* Returns whether the entry is in memory already, or the batch still has time to read it from the log. */
 static bool has_time_to_load(const struct log_reads *reads, const struct disk_entry *entry)
 {
     return entry->kind != DISK_ENTRY_NOT_LOADED || reads->spent_us < LOG_READS_US;
 }
 
-/* Reads the entry from the Raft log on disk, unless the job already has it in memory. An error stops the node. */
+/* Reads the entry from the Raft log on disk, unless the batch already has it in memory. An error stops the node. */
 static enum err load_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct log_reads *reads,
                            struct why *why)
 {
@@ -84,13 +76,13 @@ static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *
     if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
 
-    /* Build a result only if a request waits for it (is_wanted), or if the event loop needs it to track a deletion. */
+    /* Build a result only if a call waits for it (is_wanted), or if the loop needs it to track a deletion. */
     uint8_t kind = command_kind_of(payload);
     bool needs_result = entry->is_wanted || is_about_deletion(kind);
     enum err err =
         msg_apply(node->msg, slot, entry->index, entry->term, payload, needs_result ? &entry->result : NULL, why);
 
-    /* Only a client needs the ranges of a delete, and a job can have very many deletes. */
+    /* Only a client needs the ranges of a delete, and a disk batch can have very many deletes. */
     if (err == OK && kind == COMMAND_DELETE && !entry->is_wanted) {
         entry->result->deleted.ranges = NULL;
         entry->result->deleted.hold = BYTES_NONE;
@@ -121,7 +113,7 @@ static enum err record_digest(struct node *node, struct disk_run *run, struct wh
     return err;
 }
 
-/* Returns an earlier run of the same slot in this job that stopped before its end, at a damaged row or to avoid a
+/* Returns an earlier run of the same slot in this batch that stopped before its end, at a damaged row or to avoid a
  * disk read. Returns NULL if there is none. */
 static const struct disk_run *find_stopped_run(const struct disk_apply *apply, const struct disk_run *run)
 {
@@ -138,7 +130,6 @@ static enum err try_apply_entry(struct node *node, slot_id slot, struct disk_ent
     bool may_wait = entry->parkings >= NODE_PARKINGS_MAX;
     STAT_ADD(node, apply_stalls_total, may_wait);
 
-    /* While waiting is forbidden, this thread's reads from the store fail if their data is not in memory. */
     store_forbid_waiting(!may_wait);
     enum err err = apply_entry(node, slot, entry, why);
     bool would_wait = store_would_have_waited();
@@ -150,9 +141,9 @@ static enum err try_apply_entry(struct node *node, slot_id slot, struct disk_ent
     return would_wait && err == ERR_CORRUPT ? ERR_WOULD_WAIT : err;
 }
 
-/* Shortens the run to its first applied_count entries, and counts the rest in run->unapplied_count, so that the event
- * loop parks them. Also loads the first few of those from the log, as time permits, because the loop needs their
- * commands to know which rows to prefetch. */
+/* Shortens the run to its first applied_count entries, and counts the rest in run->unapplied_count, so that the loop
+ * parks them. Also loads the first few of those from the log, as time permits, because the loop needs their commands to
+ * know which rows to prefetch. */
 static enum err stop_run_for_parking(struct node *node, struct disk_entry *entries, struct disk_run *run,
                                      uint32_t applied_count, struct log_reads *reads, struct why *why)
 {
@@ -176,15 +167,15 @@ static enum err stop_run_for_parking(struct node *node, struct disk_entry *entri
  *
  * 1. An entry needs a damaged row. run->damage gets the error text.
  *
- * 2. An entry needs a row that is not in memory, or the job has used up its time for reading the Raft log. The
- *    remaining entries are left for a later job, and run->unapplied_count gets their number. */
+ * 2. An entry needs a row that is not in memory, or the batch has used up its time for reading the Raft log. The
+ *    remaining entries are left for a later batch, and run->unapplied_count gets their number. */
 static enum err apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run, struct log_reads *reads,
                           struct why *why)
 {
     struct disk_entry *entries = &apply->entries[run->first];
     for (uint32_t i = 0; i < run->count; i++) {
-        /* The entry itself may have to be read from the Raft log. A job may spend only LOG_READS_US on such reads; a
-         * longer job could be mistaken for a hanging disk. */
+        /* The entry itself may have to be read from the Raft log. A batch may spend only LOG_READS_US on such reads; a
+         * longer batch could be mistaken for a hanging disk. */
         if (!has_time_to_load(reads, &entries[i]))
             return stop_run_for_parking(node, entries, run, i, reads, why);
         enum err err = load_entry(node, run->slot, &entries[i], reads, why);
@@ -203,7 +194,7 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
             return err;
 
         if (entries[i].is_from_log) {
-            /* Free a payload that was read from the log at once. After a restart, one job may apply more entries than
+            /* Free a payload that was read from the log at once. After a restart, one batch may apply more entries than
              * fit into memory. */
             blob_unref(entries[i].payload);
             entries[i].payload = NULL;
@@ -214,7 +205,7 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
     return OK;
 }
 
-/* Lowers the log position in the promise file for each slot whose log this job rewrites to end in an older term.
+/* Lowers the log position in the promise file for each slot whose log this batch rewrites to end in an older term.
  *
  * The promise file is normally written after the log. Suppose that it has term 5, and the log is rewritten to end in
  * term 4. After a crash between the two writes, the log would end before the promised position, and the next start
@@ -246,8 +237,8 @@ static enum err lower_promises(const struct node_disk_job *job, struct why *why)
     return err == OK ? promise_sync(promise, why) : err;
 }
 
-/* Runs the tasks that other parts of the node have added to the job, in order, until one fails. batch: where the
- * tasks of the part WRITE add their rows; NULL in the part INSTALL. */
+/* Runs the tasks that other parts of the node have added to the batch, in order, until one fails. `batch` is the write
+ * batch to which the tasks of the part WRITE add their rows; NULL in the part INSTALL. */
 static enum err run_queued_tasks(struct list *tasks, struct store_batch *batch, struct why *why)
 {
     enum err err = OK;
@@ -275,7 +266,7 @@ static enum err run_install_part(struct node_disk_job *job, struct why *why)
 
 /* Leaves all entries of `run` unapplied, because stopped_run, an earlier run of the same slot, has stopped early. After
  * a damaged row the replica halts, so the entries are dropped. Otherwise they are counted in unapplied_count, which
- * makes the event loop park them. */
+ * makes the loop park them. */
 static void skip_run(struct disk_run *run, const struct disk_run *stopped_run)
 {
     if (stopped_run->damage != NULL) {
@@ -287,7 +278,7 @@ static void skip_run(struct disk_run *run, const struct disk_run *stopped_run)
     run->count = 0; /* the number of applied entries */
 }
 
-/* Applies the runs of the job in order. Their last changes stay in the open batch. */
+/* Applies the runs of the batch in order. Their last changes stay in the open batch. */
 static enum err apply_runs(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
@@ -295,12 +286,12 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
     store_value_init(&reads.value);
 
     enum err err = OK;
-    bool has_stopped_run = false; /* whether any run of this job has stopped early */
+    bool has_stopped_run = false; /* whether any run of this batch has stopped early */
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
 
-        /* A run *stops* early at an entry that needs a damaged row or a disk read. A slot's entries must be applied
-         * in order, so its later runs are then skipped. */
+        /* A run stops early at an entry that needs a damaged row or a disk read. A slot's entries must be applied in
+         * order, so its later runs are then skipped. */
         const struct disk_run *stopped_run = has_stopped_run ? find_stopped_run(&job->apply, run) : NULL;
         if (stopped_run != NULL) {
             skip_run(run, stopped_run);
@@ -337,8 +328,8 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
     if (err == OK && FAILPOINT_FAILS("apply.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint");
 
-    /* Replicas are compared by their digests, so record the slot's digest in run->applied for each fully applied run.
-     * Skip a run that has one already: apply_runs records it early if the next run would change it. */
+    /* Record the slot's digest in run->applied for each fully applied run. Skip a run that has one already: apply_runs
+     * records it early if the next run would change it. */
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
         bool is_recorded = run->applied.index != 0; /* run->applied starts zeroed, and log indexes start at 1 */
@@ -349,7 +340,7 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
 }
 
 /* Triggers the failpoints that apply only to some writes: those with tasks (such as storing an install marker), log
- * compactions or finished installs. Called once before the batch is written, and once after it is synced. */
+ * compactions or finished installs. Called once before the write batch is written, and once after it is synced. */
 static void trigger_write_failpoints(const struct node_disk_job *job, bool is_synced)
 {
     const struct disk_write *write = &job->write;
@@ -365,32 +356,32 @@ static void trigger_write_failpoints(const struct node_disk_job *job, bool is_sy
         FAILPOINT("install.synced");
 }
 
-/* Writes and syncs the batch. Then does the work on the files of the Raft log that the job asks for. has_installed:
- * the job has also written the last rows of an install, which must become durable now. */
+/* Writes and syncs the write batch. Then does the work on the files of the Raft log that the batch asks for.
+ * has_installed: the batch has also written the last rows of an install, which must become durable now. */
 static enum err write_batch(struct node *node, struct disk_write *write, bool has_installed, struct why *why)
 {
-    /* Most jobs sync only the Raft log. But entries that leave the log cannot be applied again, so their rows must be
-     * durable first (rule R12 in src/raft/README.md). */
+    /* Most batches sync only the Raft log. But entries that leave the log cannot be applied again, so their rows must
+     * be durable first (rule R12 in src/raft/README.md). */
     bool removes_entries = write->compactions_count > 0;
     bool syncs_rows = removes_entries || has_installed || store_batch_has_rows(write->batch);
     enum err err = syncs_rows ? store_write(node->store, write->batch, /* sync */ true, why)
                               : store_write_log(node->store, write->batch, why);
 
-    /* A *move* copies one slot's entries to the end of the log, so that old log files can be deleted. The slot is
-     * stored plus 1, so that 0 can mean none. */
+    /* A move copies one slot's entries to the end of the log, so that old log files can be deleted. The slot is stored
+     * plus 1, so that 0 can mean none. */
     if (err == OK && write->moved_slot_plus_1 != 0)
         err = store_move_log(node->store, write->moved_slot_plus_1 - 1, why);
 
-    /* A *renewal* rewrites the log files without the removed entries, one step per job. renews_log asks for the first
-     * step, and continues_renewal for a later one. store_renew_log then overwrites continues_renewal, to tell the event
-     * loop whether more steps remain. */
+    /* A renewal (disk_renew_log) takes one step per disk batch. renews_log asks for the first step, and
+     * continues_renewal for a later one. store_renew_log then overwrites continues_renewal, to tell the loop whether
+     * more steps remain. */
     if (err == OK && (write->renews_log || write->continues_renewal))
         err = store_renew_log(node->store, write->renews_log, &write->continues_renewal, why);
     return err;
 }
 
-/* Runs the part WRITE: makes the new Raft log entries and votes of all slots durable, in one batch. Then records in
- * the promise file where each log now ends.
+/* Runs the part WRITE: makes the new Raft log entries and votes of all slots durable, in one write batch. Then records
+ * in the promise file where each log now ends.
  *
  * If a log ends before its recorded position at the next start, the node concludes that the disk has lost writes. A
  * crash between the two writes must not look like that, so the log is written first. lower_promises handles the
@@ -417,7 +408,8 @@ static enum err run_write_part(struct node_disk_job *job, struct why *why)
 
     stat_observe(&node->stats.fsync, node_now_us(node) - began_us);
 
-    /* The batch is durable, so record each slot's new term, vote and last entry. The part UPKEEP syncs the file. */
+    /* The write batch is durable, so record each slot's new term, vote and last entry. The part UPKEEP syncs the
+     * file. */
     struct promise *promise = store_promise(node->store);
     for (uint32_t i = 0; i < job->write.tickets_count; i++)
         promise_set(promise, job->write.tickets[i].slot, &job->write.tickets[i].promise);

@@ -33,12 +33,11 @@ MUST_USE enum err node_new(const struct node_options *options, const struct node
 /* Restores the alarms from the text that was saved before the restart. Call it before the event loop starts.
  * Errors: ERR_BAD_FORMAT   the alarms before the malformed line are restored */
 MUST_USE enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why);
-/* Ends open calls with an error, and frees the node. No disk job or background job may be running. */
+/* Ends open calls with an error, and frees the node. No disk batch or background task may be running. */
 void node_free(struct node *node);
 
 /* ---- a turn ---------------------------------------------------------------------------------- */
-/* One turn: takes calls from the queue, advances the timers, and carries out the writes and sends that the Raft cores
- * ask for. */
+/* One turn: takes calls from the queue, advances the timers, and carries out the updates of the cores. */
 void node_turn(struct node *node);
 /* Calls the listener of node_set_listener if calls have ended or entries were applied. Call it before the loop waits
  * for events or for the disk. */
@@ -72,8 +71,7 @@ struct node_found {
     struct cluster_standing standing;
     const char *cluster_id, *text; /* text: why there was no answer; borrowed for the call */
 };
-/* Tells the node the result of a probe: who, if anyone, has answered at the probed address. `number` is the number that
- * the node passed to its callback world.probe when it asked for the probe. */
+/* Delivers the result of world.probe, with the `number` that the node has passed to it. */
 void node_found(struct node *node, uint64_t number, const struct node_found *found);
 /* Checks a connecting node against the member table. Call it before you pass on anything from that node.
  * has_identity: the node's data directory belongs to this cluster. Such a node is accepted even if the table here
@@ -95,8 +93,8 @@ void node_peer_refused(struct node *node, node_id peer, bool is_by_peer, enum er
  * answered there (cluster_identity_is_relative). Repeat the call every few seconds while that is so. */
 void node_met_relative(struct node *node, node_id peer, const struct cluster_identity *identity,
                        struct cluster_standing standing);
-/* Returns what this node says about its cluster in a handshake. If a cluster meets one that was restored from it,
- * these *standings* decide which of the two must stop. */
+/* Returns what this node says about its cluster in a handshake. If a cluster meets one that was restored from it, these
+ * standings decide which of the two must stop. */
 struct cluster_standing node_standing(const struct node *node);
 /* Tells this node that the node `from` has connected, and claims that both belong to the cluster `identity`. This node
  * may learn from the claim that its own data directory is old, or was lost.
@@ -118,29 +116,29 @@ void node_receive_request(struct node *node, node_id from, const struct call_req
 /* Delivers the answer to a call that this node has forwarded. Keeps no pointer to response. */
 void node_receive_response(struct node *node, node_id from, const struct call_response *response);
 
-enum { NODE_DISK_STUCK_MS = 30000 };     /* if a disk job makes no progress for longer, the process exits */
-enum { NODE_BACKLOG_STUCK_MS = 900000 }; /* the same while the job may be waiting for a compaction */
-/* Returns whether the job is short enough to run on the loop's thread: it has few bytes, and does not install rows,
+enum { NODE_DISK_STUCK_MS = 30000 };     /* if a disk batch makes no progress for longer, the process exits */
+enum { NODE_BACKLOG_STUCK_MS = 900000 }; /* the same while the batch may be waiting for a compaction */
+/* Returns whether the batch is short enough to run on the loop's thread: it has few bytes, and does not install rows,
  * read entries from the Raft log, or rewrite the log's files. */
 bool node_disk_is_short(const struct node_disk_job *job);
 
 /* ---- the disk thread ------------------------------------------------------------------------- */
-/* Runs the next part of the job. Returns true if there are more: call it again. After each call, have the event loop
- * call node_disk_done(node, job), in the same order. Thread: disk, or one other thread that takes its place */
+/* Runs the next part of the batch. Returns true if there are more: call it again. After each call, have the event loop
+ * call node_disk_done(node, batch), in the same order. Thread: disk, or one other thread that takes its place */
 bool node_disk_run(struct node_disk_job *job);
-/* Processes the result of the next part of the job. Returns true after the last part; the job then belongs to the
+/* Processes the result of the next part of the batch. Returns true after the last part; the batch then belongs to the
  * node again. */
 bool node_disk_done(struct node *node, struct node_disk_job *job);
-/* Gives up a running job because the simulated process dies. Only node_free may follow. */
+/* Gives up a running batch because the simulated process dies. Only node_free may follow. */
 void node_disk_abandon(struct node *node, struct node_disk_job *job);
-/* The parts of a disk job (disk/disk.c). node_disk_next returns the part that the next node_disk_run will run. */
+/* The parts of a disk batch (disk/disk.c). node_disk_next returns the part that the next node_disk_run will run. */
 enum node_disk_part { NODE_DISK_INSTALL, NODE_DISK_APPLY, NODE_DISK_WRITE, NODE_DISK_UPKEEP, NODE_DISK_PARTS };
 enum node_disk_part node_disk_next(const struct node_disk_job *job);
 
 /* ---- the background threads ------------------------------------------------------------------ */
-/* A background lane (unrelated to the lanes of a link) is a thread that runs one background job at a time. Separate
- * lanes keep a flush from waiting for a check, which can take minutes. READ is the first of NODE_READ_LANES lanes that
- * share one queue. They prefetch rows, and serve reads for other nodes. A job goes to the lowest free read lane. */
+/* A *worker* is a thread that runs one background task at a time. Separate workers keep a flush from waiting for a
+ * check, which can take minutes. READ is the first of the NODE_READ_LANES read threads, which share one queue. They
+ * prefetch rows, and serve reads for other nodes. A task goes to the lowest free one. */
 enum { NODE_READ_LANES = 64 };
 enum node_background_lane {
     NODE_BACKGROUND_CATCHUP,
@@ -151,19 +149,20 @@ enum node_background_lane {
     NODE_BACKGROUND_LANES = NODE_BACKGROUND_READ + NODE_READ_LANES
 };
 enum node_background_lane node_background_lane(const struct node_background_job *job);
-/* Runs the job. Thread: background, or any single one */
+/* Runs the task. Thread: background, or any single one */
 void node_background_run(struct node_background_job *job);
-/* Tells the node that a background thread has run the job. The job belongs to the node again, and the node may submit
- * the next job during this call. */
+/* Tells the node that a worker has run the task. The task belongs to the node again, and the node may submit the next
+ * task during this call. */
 void node_background_done(struct node *node, struct node_background_job *job);
-/* As node_disk_abandon, for a background job. */
+/* As node_disk_abandon, for a background task. */
 void node_background_abandon(struct node *node, struct node_background_job *job);
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 /* Refuses new calls from now on. The next turn hands over all leaderships. Thread: any */
 void node_drain(struct node *node);
-/* Returns whether a node that drains (node_drain) can stop now: no call is open, no job is running, there is nothing
- * to write, and no transfer of leadership is under way. Also true after the node has failed. */
+/* Returns whether a node that drains (node_drain) can stop now: no call is open, no disk batch or background task is
+ * running, there is nothing to write, and no transfer of leadership is under way. Also true after the node has
+ * failed. */
 bool node_is_drained(const struct node *node);
 /* Ends all open calls: with ERR_STOPPING if they were certainly not applied, else with
  * ERR_OUTCOME_UNKNOWN. */
@@ -191,7 +190,7 @@ struct raft *node_group_raft(struct node *node, slot_id slot);
 void node_group_touch(struct node *node, slot_id slot);
 struct store *node_store(struct node *node);
 struct msg *node_msg(struct node *node);
-bool node_is_idle(const struct node *node);   /* no job is running or due */
+bool node_is_idle(const struct node *node);   /* no disk batch or background task is running or due */
 bool node_is_failed(const struct node *node); /* world.fatal was called */
 
 #endif

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Entry points for the network: passes the packets and frames of other nodes, and events of their connections, to
- * the parts of the node that handle them. Also has the table that maps each kind of call to its handler.
- *
- * Terms: a *packet* is a Raft message for one slot (a shard); the slot's *group* has the Raft *core* that processes
- * it. A *frame* is any other message between nodes. A *call* is a request that the node's event loop carries out. An
- * *install* sends the rows of a slot, in chunks, to a replica that is too far behind for the Raft log. */
+ * the parts of the node that handle them. Also has the table that maps each kind of call to its handler. */
 #include "node/disk/space.h"
 #include "node/internal.h"
 #include "node/notifications/subscriptions.h"
@@ -63,9 +59,8 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (accepted == NULL)
         return;
 
-    /* The packet is only borrowed, and the core takes no references to its payloads. But the core's next output (an
-     * *update*) will ask for them to be written to the log. So the group holds references until ready.c has processed
-     * that update. */
+    /* The packet is only borrowed, and the core takes no references to its payloads. But the core's next update will
+     * ask for them to be written to the log. So the group holds references until ready.c has processed that update. */
     for (uint32_t i = 0; i < accepted->entries_count; i++)
         if (accepted->entries[i].payload != NULL)
             group_keep_payload(group, accepted->entries[i].payload);
@@ -76,7 +71,7 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (!raft_has_update(group->raft))
         group_release_payloads(group);
 
-    group_mark_dirty(group); /* schedules the processing of the update, if there is one */
+    group_mark_dirty(group);
     group_mark_stats_stale(group);
 }
 
@@ -122,8 +117,7 @@ static enum err receive_clock(struct node *node, node_id from, struct bytes body
     return OK;
 }
 
-/* Decodes a DIGESTS frame, in which replicas exchange hashes of their slots' rows to find out whether they are
- * equal. */
+/* Decodes a DIGESTS frame, and passes it to checks/. */
 static enum err receive_digests(struct node *node, node_id from, struct bytes body, struct why *why)
 {
     const struct wire_digest *digests;
@@ -140,7 +134,7 @@ enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struc
     if (node->is_failed || node_find_peer(node, from) == NULL)
         return OK;
 
-    node->now_ms = node_now_us(node) / 1000; /* refreshes the cached time for the handlers */
+    node->now_ms = node_now_us(node) / 1000;
     if (kind == FRAME_INSTALL)
         return receive_install(node, from, body, why);
     if (kind == FRAME_NOTIFICATION)

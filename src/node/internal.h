@@ -54,7 +54,7 @@ extern call_handler *const node_call_table[NODE_CALL_KINDS];
 void node_request_call(struct group *group, struct node_call *call);
 
 /* ---- ready.c: updates of the Raft cores ------------------------------------------------------ */
-/* Collects the output of each Raft core in node->dirty (what to write, send and apply), and carries it out. */
+/* Carries out the updates of the groups in node->dirty. */
 void ready_run(struct node *node);
 /* Sends the packet now. For an APPEND, first loads the entries that the packet names. */
 void ready_send(struct group *group, const struct raft_packet *packet);

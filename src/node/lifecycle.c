@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates and frees a node, and checks its options. Each subdirectory of src/node has functions that create and free
- * its own state; the order in which they are called matters only where a comment says so.
- *
- * Terms: a *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. The *members*
- * are the nodes of the cluster. The *world* is the set of functions through which a node uses clocks, threads and
- * the network (world.h). */
+ * its own state; the order in which they are called matters only where a comment says so. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -137,7 +133,7 @@ static void copy_options(struct node *node, const struct node_options *options)
 
 /* ---- creating and freeing -------------------------------------------------------------------- */
 
-/* Creates node->driver, which has the event loop's timers, its statistics, and the settings for starting Raft groups
+/* Creates node->driver, which has the loop's timers, its statistics, and the settings for starting Raft groups
  * (`boot`). */
 static void driver_new(struct node *node, const struct node_boot *boot)
 {
@@ -167,7 +163,7 @@ static void driver_free(struct node *node)
     free(node->driver);
 }
 
-/* Creates a group for each slot, and the lists of the groups for which the event loop has work. */
+/* Creates a group for each slot, and the lists of the groups for which the loop has work. */
 static void groups_new(struct node *node)
 {
     node->groups_count = node->options.slot_count;
@@ -207,8 +203,8 @@ static struct node *alloc_node(const struct node_options *options, const struct 
     space_new(node, boot);
     calls_new(node, node_call_table);
 
-    /* The catch-up module copies a slot's rows to a peer that is too far behind. It calls the given function when a
-     * copy begins, so that the comparison of replicas (checks/) ignores that peer's rows. */
+    /* catchup/ calls the given function when an install begins, so that the comparison of replicas (checks/) ignores
+     * that peer's rows. */
     node->catchup = catchup_new(node->groups_count, digest_on_install_offered);
     node->checks = checks_new(node->groups_count);
     node->upkeep = upkeep_new(node->groups_count);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All limits and intervals of the module that are not options. A *tick* is the period of the Raft timers (tick_ms). */
+/* All limits and intervals of the module that are not options. */
 #ifndef NODE_LIMITS_H
 #define NODE_LIMITS_H
 
@@ -15,10 +15,10 @@ enum {
     NODE_PEER_SILENT_MS = 2000,   /* a node not heard from for this long is down */
 
     /* the disk thread */
-    NODE_BATCH_SOFT_BYTES = 8 << 20, /* once the next disk job writes this much, output of the cores must wait */
+    NODE_BATCH_SOFT_BYTES = 8 << 20, /* once the next disk batch writes this much, output of the cores must wait */
     NODE_LAZY_SYNC_MS = 1000,        /* a write that nothing waits for is synced after this time */
-    NODE_DISK_SLOW_MS = 1500,        /* if a job takes longer, the node gives up all leaderships */
-    NODE_DISK_CALM_MS = 10000,       /* after a slow job, the node is the last choice as leader for this long */
+    NODE_DISK_SLOW_MS = 1500,        /* if a batch takes longer, the node gives up all leaderships */
+    NODE_DISK_CALM_MS = 10000,       /* after a slow batch, the node is the last choice as leader for this long */
     /* A follower with a full disk refuses new entries (space.c). If the slot then commits nothing for this long, the
      * majority evidently needs this follower, which then accepts entries again. */
     NODE_SPACE_WAIT_MS = 2000,
@@ -30,8 +30,7 @@ enum {
     NODE_READ_HUNG_MS = 10000,  /* if one read takes longer, the node gives up all leaderships */
     NODE_READ_LATE_MS = 2000,   /* if work waits longer for the read threads, the alarm slow_disk is raised */
     NODE_READ_CALM_MS = 30000,  /* that alarm ends when no work has been late for this long */
-    /* An entry is *parked* while it waits for its rows to be read from disk. To notice that its own disk is slow, a
-     * leader compares how long it and its followers take to apply a parked entry: a *race* (watch_race in disk.c). */
+    /* Races, by which a leader notices that its own disk is slow (watch_race in disk.c) */
     NODE_RACE_QUICK_MS = 500,  /* time that a follower is allowed for the entry, to count as quick */
     NODE_RACE_QUICK_TICKS = 3, /* ticks added to that allowance: only a heartbeat reply shows the follower's progress */
     NODE_RACE_FACTOR = 3,    /* the leader loses if a follower was quick, and it takes this many times the allowance */
@@ -42,7 +41,7 @@ enum {
     NODE_PREFETCH_ROUNDS = 3, /* times that a prefetch reads the rows that are still not in memory; then it gives up */
     NODE_PARKINGS_MAX = 3,    /* after an entry was parked this often, the disk thread blocks to read its rows */
 
-    /* subscriptions: a node that cannot read a slot asks the leader to report its changes (subscriptions.c) */
+    /* subscriptions (notifications/subscriptions.c) */
     NODE_SUBSCRIBE_EVERY_MS = 1000,     /* interval at which a subscription is renewed, in case a frame was lost */
     NODE_SUBSCRIPTION_SILENT_MS = 2500, /* without an answer for this long, another replica is asked too */
     /* a subscription ends this long after its last renewal, or after the last reader has stopped waiting */
@@ -81,7 +80,7 @@ enum {
     NODE_CHECK_WAIT_MS = 10000,            /* a replica that takes longer to apply the CHECK command counts as behind */
     NODE_CHECK_SLOT_MS = 24 * 3600 * 1000, /* time limit for the check of a slot, unless check_interval_ms is longer */
     NODE_CHECK_FIRST_MS = 3600 * 1000,   /* time from startup to the first check; later ones follow check_interval_ms */
-    NODE_CHECK_PAUSE_US = 50000,         /* longest sleep of a rate-limited job, so that it can be cancelled soon */
+    NODE_CHECK_PAUSE_US = 50000,         /* longest sleep of a rate-limited task, so that it can be cancelled soon */
     NODE_CHECK_UNCACHED_MS = 600 * 1000, /* the store's cache is emptied for a check at most once in this time */
     NODE_RECHECK_MS = 10 * 1000,         /* time until the next check if a row is still damaged after a check */
     NODE_RECHECK_MAX_MS = 600 * 1000,    /* that time doubles with each check, up to this limit */

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A node of a cluster: the public header for src/http and cmd/lethed. Code that runs the node's loop
- * uses driver.h. Thread: any, except where a comment says otherwise.
- *
- * Terms: a *slot* is a shard with its own Raft log and leader, and a *replica* is its copy on one node. The *loop*
- * is the thread that owns the node's state. A *call* is a request that the loop carries out asynchronously. An
- * *install* replaces the rows of a replica with those of the leader. A *digest* is a hash of a slot's rows. */
+ * uses driver.h. Thread: any, except where a comment says otherwise. */
 #ifndef NODE_H
 #define NODE_H
 
@@ -132,8 +128,7 @@ struct node_slot {
     raft_index digest_index;
     uint8_t state; /* enum replica_state */
     bool holds;    /* this node has a replica */
-    /* amnesia: this replica lost acknowledged log entries, and does not vote until it has them again.
-     * quarantined: its rows are damaged or wrong, and it does not serve until a full copy replaces them */
+    /* See "The states of a replica" in README.md */
     bool amnesia, installing, quarantined;
     bool leaving;  /* this replica will be removed, because the slot has moved to other nodes */
     bool diverged; /* a majority has another digest than this replica */
@@ -443,7 +438,7 @@ struct node_cluster {
     /* Slots led by this node whose only copy is too damaged to be copied to other nodes, and the first such slot */
     uint32_t slots_uncopyable, first_uncopyable;
     uint32_t slots_full; /* slots led by this node that refuse appends for lack of disk space */
-    bool is_stalled;     /* the loop has not run, or a disk job has not ended, for several seconds */
+    bool is_stalled;     /* the loop has not run, or a disk batch has not ended, for several seconds */
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
     struct node_readiness readiness;
     bool draining;
@@ -476,21 +471,21 @@ uint64_t node_lag_threshold(const struct node *node); /* the option replica_lag_
 /* Returns the key with which this node signs certificates of erasure. Thread: any */
 const struct certificate_key *node_key(const struct node *node);
 
-/* Returns the cluster time in milliseconds since 1970. It is computed from the clocks of all members, so one wrong
- * clock does not change it (time/cluster_time.c). node, msg and http use only this time, not the wall clock.
+/* Returns the cluster time (time/cluster_time.c) in milliseconds since 1970. node, msg and http use only this time, not
+ * the wall clock.
  * Thread: any */
 uint64_t node_time_ms(const struct node *node);
 /* Returns the cluster time minus age_ms, as the cutoff for everything that expires. Returns 0 if nothing may expire
  * now, because no majority confirms the time or because the time has jumped. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
 uint32_t node_feature_level(const struct node *node); /* the level of this build */
-/* Copies the status of a slot, including its *counts*: the fields after has_counts, which come from stored rows.
- * Returns false if there is no such slot. May block on a disk read. */
+/* Copies the status of a slot, including its counts: the fields after has_counts, which come from stored rows. Returns
+ * false if there is no such slot. May block on a disk read. */
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
 /* As node_get_slot, but never blocks: has_counts is false if the counts are not in memory. */
 bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
-/* Copies the part of a slot's status that needs no read of the database. The slot's counts and its digest (a hash of
- * its rows) are left out, so ret->has_counts is false. Returns false if there is no such slot. */
+/* Copies the part of a slot's status that needs no read of the database. The slot's counts and its digest are left out,
+ * so ret->has_counts is false. Returns false if there is no such slot. */
 bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret);
 /* Whether this node has a replica of the slot but knows no leader, and no leadership transfer is under way. Does not
  * read the store. */

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Handles the requests that only one particular node can answer. They ask that node to show or cancel a background job,
- * to compact its store, to report its state (report.h), to clear an alarm, or to *attest* an erasure: to sign a
- * statement that certain deleted messages have left the disks of all nodes.
+/* Handles the requests that only one particular node can answer. They ask that node to show or cancel a job, to compact
+ * its store, to report its state (report.h), to clear an alarm, or to sign a statement for a certificate of erasure
+ * (erasure/attest.c).
  *
  * All these requests have the kind NODE_CALL_JOB, even if they are not about a job. A request for another node is
- * forwarded directly to that node, at most once, as a CALL_ADMIN request. No slot (shard) needs to have a leader.
+ * forwarded directly to that node, at most once, as a CALL_ADMIN request. No slot needs to have a leader.
  *
  * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a family of rows, or
  * the kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */

@@ -126,8 +126,8 @@ struct node_leader_plan {
     struct node_leader_count nodes[NODE_MEMBERS_MAX];
     struct node_leader_move *moves; /* at most one per slot */
 };
-/* Plans which leaderships should move to which nodes, so that the leaders are spread evenly. An operator asks for this
- * plan. The caller carries out each move with NODE_CALL_TRANSFER. ret->moves is allocated in arena. */
+/* Plans which leaderships should move to which nodes, so that the leaders are spread evenly. The caller carries out
+ * each move with NODE_CALL_TRANSFER. ret->moves is allocated in arena. */
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret);
 
 /* ---- copies of the data ---------------------------------------------------------------------- */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Logs outages: one error when slots (shards, each with its own Raft group) have lost their majority, with the nodes
- * that are down, and one message when all slots have a majority again. */
+/* Logs outages: one error when slots have lost their majority, with the nodes that are down, and one message when all
+ * slots have a majority again. */
 #include "node/internal.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"

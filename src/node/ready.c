@@ -1,22 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Does the I/O that the Raft algorithm asks for: writes log entries, sends packets, and has committed entries applied.
- * The algorithm hands over this work as an *update* (struct raft_update). The order within an update matters; labels
- * such as R9 name the safety rules in src/raft/README.md.
+/* Carries out the updates of the Raft cores (struct raft_update): writes log entries, sends packets, and has committed
+ * entries applied. The order within an update matters; labels such as R9 name the safety rules in src/raft/README.md.
  *
- * 1. Truncation, entries and hard state go into the same write batch (R9). The update has a *ticket*: a sequence
- *    number (update->seq) that the disk thread reports when the batch is durable.
+ * 1. Truncation, entries and hard state go into the same write batch (R9). The update has a ticket (update->seq), which
+ *    the disk thread reports when the write batch is durable.
  * 2. Packets whose ticket is durable are sent. The others are held, so that a crash cannot undo a term, vote or
  *    acknowledgement that was sent (R1, R2, R3, R6).
  * 3. Entries that are committed and durable here go to the disk thread to be applied (R10). Linearizable reads get
- *    their read index: the log index that must be applied before they are answered (R16).
+ *    their read index (R16).
  *
- * An update is always carried out completely. When the batch is full, no more updates are taken: the groups stay in the
- * list node->dirty, and the limits of their cores slow down clients and peers.
- *
- * Terms: a *group* is this node's state for one slot (a shard), and its *core* is the Raft algorithm, which does no
- * I/O. The *log tail* is the newest part of the log, which is kept in memory. An *install* replaces the rows of a
- * replica that is too far behind with those of the leader. The *promise file* records what this node has
- * acknowledged, so that lost writes are noticed. A *turn* is one iteration of the node's event loop. */
+ * An update is always carried out completely. When the disk batch is full, no more updates are taken: the groups stay
+ * in the list node->dirty, and the limits of their cores slow down clients and peers. */
 #include "node/disk/disk.h"
 #include "node/disk/reads.h"
 #include "node/health/fail.h"
@@ -51,13 +45,11 @@ static void truncate_log(struct group *group, raft_index from)
     store_truncate_suffix(batch, group->slot, from);
 
     if (from <= group->last.index) {
-        purge_on_entries_discarded(group, from); /* their bytes stay in the log's files, and must be erased later */
+        purge_on_entries_discarded(group, from); /* their bytes stay in the log's files, and must be purged later */
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
     }
     tail_truncate(&group->tail, from);
 
-    /* A restarted node is ready only when it has applied the log that it started with. It must not wait for the
-     * removed entries. */
     limit_index_awaited_at_start(group, from - 1);
 
     /* Each Raft configuration in the log also has a row of its own. Remove the rows of the removed entries. */
@@ -72,8 +64,8 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
     struct blob *encoded_config = NULL;
     struct blob *payload = entry->payload;
 
-    /* A Raft configuration (the slot's members) is needed even after its entry has left the log, so it is also stored
-     * in a separate row. If the entry has no payload yet, encode entry->config to get the bytes to store. */
+    /* A Raft configuration is needed even after its entry has left the log, so it is also stored in a separate row. If
+     * the entry has no payload yet, encode entry->config to get the bytes to store. */
     if (entry->kind == RAFT_ENTRY_CONFIG) {
         if (payload == NULL)
             payload = encoded_config = wire_config_blob(entry->config);
@@ -89,7 +81,7 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
     tail_append(&group->tail, entry->pos.index, entry->pos.term, entry->kind, payload);
     group_log_appended(group, row.payload.len);
 
-    /* A data entry holds a command. Let other threads prefetch the rows that it will need when it is applied. */
+    /* Prefetch the rows that the command will need when it is applied. */
     if (entry->kind == RAFT_ENTRY_DATA)
         reads_for_new_entry(group, entry->pos.index, payload);
     group->last = entry->pos;
@@ -109,20 +101,18 @@ static void finish_incoming_install(struct group *group, const struct raft_updat
 /* Called when the core has accepted a leader's offer of an install. Prepares to receive the rows. */
 static void begin_incoming_install(struct group *group, const struct raft_update *update)
 {
-    /* The new rows may bring back messages whose bytes this node has already erased (purged). */
+    /* The new rows may bring back messages whose bytes this node has already purged. */
     purge_on_install(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
     receiver_begin(group, &update->install_in, update->leader, update->term);
     replica_returns(group);             /* cancels a pending removal of this replica */
     group_log_run_compact_calls(group); /* resumes the requests that wait to compact the log */
 }
 
-/* Step 1 of an update: adds the changes of the log and of the hard state (term, vote and commit index) to the batch
- * that the disk thread writes next. */
+/* Step 1 of an update: adds the changes of the log and of the hard state to the next disk batch. */
 static void add_writes(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
 
-    /* The update may say that an install on this replica has ended, or that one begins. */
     if (update->flags & RAFT_UPDATE_INSTALLED)
         finish_incoming_install(group, update);
     if (update->flags & RAFT_UPDATE_INSTALL_IN)
@@ -222,8 +212,8 @@ static uint32_t fill_from_tail(struct group *group, raft_index from, raft_index 
     return count;
 }
 
-/* Passes the packet to the network, in its urgent or its bulk queue (`lane`). If the packet is dropped, tells the
- * core, which then probes the peer again. */
+/* Passes the packet to the network, in the given lane. If the packet is dropped, tells the core, which then probes the
+ * peer again. */
 static void transmit(struct group *group, const struct raft_packet *packet, enum node_lane lane)
 {
     struct node *node = group->node;
@@ -319,9 +309,9 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
         return;
     }
 
-    /* Replicas compare hashes (digests) of their rows at certain log indexes. The disk thread applies a range of
-     * entries as one *run*, and records the digest only at its end. So if a digest is needed at index 15, the range
-     * [10, 20] becomes the runs [10, 15] and [16, 20]. */
+    /* Replicas compare their digests at certain log indexes. The disk thread applies a range of entries as one run, and
+     * records the digest only at its end. So if a digest is needed at index 15, the range [10, 20] becomes the runs
+     * [10, 15] and [16, 20]. */
     raft_index digest_index = digest_choose_batch_end(group, from, to);
     if (digest_index < to) {
         add_entries_to_apply(group, from, digest_index);
@@ -342,8 +332,8 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
             entry.payload = in_memory->payload == NULL ? NULL : blob_ref(in_memory->payload);
         }
 
-        /* If a request on this node (a *call*) has proposed the entry, it wants the result of applying it. The
-         * waiting calls are sorted by log index, so `call` only moves forward. */
+        /* If a call on this node has proposed the entry, it wants the result of applying it. The waiting calls are
+         * sorted by log index, so `call` only moves forward. */
         while (call != NULL && call->priv.index < i)
             call = waiter_next_command(group, call);
         if (call != NULL && call->priv.index == i) {
@@ -467,7 +457,7 @@ static void carry_out_update(struct group *group)
     copy_leader_and_role(group, &update);
     update_outgoing_installs(group, &update);
     if (is_leader_changed && group->leader != 0)
-        route_leader_changed(group); /* waiting requests go to the new leader */
+        route_leader_changed(group);
 
     /* Free the entries that are no longer needed in memory, and update the total size of all log tails. */
     evict_replicated_entries(group);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds a node's *report*, which has what only this node knows: whether it is ready to serve, its alarms, its jobs
- * and its public key. Other nodes ask for the report, so that any node can describe the whole cluster to a client.
- * jobs/job_codec.c encodes the report. A *slot* is a shard with its own Raft group. */
+/* Builds a node's report (report.h): whether it is ready to serve, its alarms, its jobs and its public key.
+ * jobs/job_codec.c encodes the report. */
 #include "node/report.h"
 
 #include <stdio.h>
@@ -36,7 +35,7 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
         snprintf(ret[NODE_READY_CLUSTER].text, sizeof(ret->text), "%s", cluster->notice);
     }
 
-    /* Can the store be used? A slot is halted if applying its log has stopped at a damaged row. */
+    /* Can the store be used? */
     if (cluster->slots_total == 0) {
         ret[NODE_READY_STORE].err = ERR_STARTING;
         snprintf(ret[NODE_READY_STORE].text, sizeof(ret->text), "the store is not open yet");

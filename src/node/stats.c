@@ -1,15 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Publishes the state of the node for other threads, and implements the functions of node.h that read it: status of
  * slots, status of the cluster, and metrics. At each tick, the loop updates the copy (*view*) of each group that has
- * changed, under one short lock.
- *
- * Terms: the *loop* is the thread that owns the node's state, and a *tick* is the period of its Raft timers. A
- * *slot* is a shard, and a *group* is this node's state for one slot. A node *holds* a slot if it has a replica of
- * it; the *member table* says which nodes should. A *handover* is a planned transfer of leadership. An *install*
- * replaces the rows of a replica with those of the leader. A replica is in *amnesia* if it has lost log entries,
- * *quarantined* if its rows are wrong, and *halted* if applying has stopped at a damaged row. A *digest* is a hash
- * of a slot's rows. A *purge* removes the bytes of deleted messages from the files. A *call* is a request to the
- * node; an administrative call has its result in call->admin. */
+ * changed, under one short lock. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,14 +18,14 @@
 
 /* A leadership transfer that takes longer counts as failed. It needs two syncs, which are slow on a busy machine. */
 enum { HANDOVER_MAX_MS = 5000 };
-/* A node is reported as stalled if its loop or its disk job has made no progress for this long. */
+/* A node is reported as stalled if its loop or its disk batch has made no progress for this long. */
 enum { STALLED_MS = 4000 };
 
 /* The published copies. Protected by view_lock. */
 struct views {
     struct node_slot *slots;    /* owned, by slot */
     uint64_t *handovers_ms;     /* owned, by slot: handover_ms of the group */
-    uint64_t progress_ms;       /* start of the running disk job or, if there is none, time of the last publication */
+    uint64_t progress_ms;       /* start of the running disk batch or, if there is none, time of the last publication */
     struct node_metrics gauges; /* only the fields that fill_gauges sets */
     struct node_readiness readiness;
 };
@@ -136,7 +128,6 @@ static void list_replicas(const struct group *group, const struct raft_status *s
     if (status->role != RAFT_LEADER) /* a leader never lags, even if its own write is not durable yet */
         view->replicas[0].lag = status->last.index - status->durable;
 
-    /* The leader compares the digests of the replicas from time to time. `checked` is the last result. */
     view->replicas[0].checked = (uint8_t)digest_last_result(group, status->self, &view->replicas[0].checked_index);
 
     for (uint32_t i = 0; i < status->peers_count && view->replicas_count < ARRAY_LEN(view->replicas); i++) {
@@ -224,7 +215,6 @@ static void update_view(struct group *group, struct node_slot *view)
     view->quarantined = status.quarantined;
     view->diverged = atomic_load(&group->is_diverged);
 
-    /* A slot is undecided if its replicas differ, and no majority of them agrees. */
     view->undecided = status.role == RAFT_LEADER && group->is_undecided;
     bool is_only_voter_halted = replica_is_halted(group) && group_is_only_voter(group); /* no other node can lead */
     view->read_only = view->undecided || is_only_voter_halted;
@@ -255,8 +245,8 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
         ret->slots_full += space_refuses_appends(group);
     }
 
-    calls_get_open(node, ret); /* sets ret->open_calls: the number of requests to the node that are in progress */
-    ret->tail_bytes = node->tail_bytes; /* the size of the newest Raft log entries, which are kept in memory */
+    calls_get_open(node, ret);
+    ret->tail_bytes = node->tail_bytes;
     ret->log_max_bytes = node->options.log_max_bytes;
 
     /* For each kind of background work, such as purges or expiry, ret->overdue describes the work that is furthest
@@ -300,7 +290,7 @@ void stats_publish(struct node *node)
     fill_gauges(node, &node->driver->views->gauges);
 
     /* Other threads report the node as stalled when progress_ms grows old. That happens if the loop hangs, and no
-     * longer gets here. To show a disk job that hangs as well, the time stays at the start of the running job. */
+     * longer gets here. To show a disk batch that hangs as well, the time stays at the start of the running batch. */
     bool has_disk_job = node->disk->in_flight != NULL;
     node->driver->views->progress_ms = has_disk_job ? node->disk->in_flight_since_ms : node->now_ms;
     mutex_unlock(&node->view_lock);
@@ -317,7 +307,6 @@ static void prefetch_counts(struct node *node, slot_id slot, uint64_t arg)
 
 void stats_slot_call(struct group *group, struct node_call *call)
 {
-    /* Only the leader answers. Any other node passes the call on. */
     if (route_to_leader(group, call))
         return;
 
@@ -390,7 +379,7 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
 
-        /* Distinguish two cases: a replica is *silent* if it did not answer this call, and *unheard* if it has never
+        /* Distinguish two cases: a replica is silent if it did not answer this call, and unheard if it has never
          * replied to this leader at all. So far, item->unheard is set in both cases. */
         item->is_silent = item->unheard;
 
@@ -405,8 +394,7 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
     add_returning_nodes(group, admin);
     call->admin = admin;
 
-    /* End the call. If the answers show progress, first update the slot's *proof*: its stored record of how far all
-     * replicas have applied and purged. */
+    /* End the call. If the answers show progress, first update the slot's proof. */
     proof_finish_call(group, call);
 }
 
@@ -675,7 +663,6 @@ static void count_slots(const struct node *node, uint64_t now_ms, struct node_cl
         /* Count the slots that can serve neither writes nor reads, because of damaged rows. */
         ret->slots_halted += view->read_only && (view->state == REPLICA_HALTED || view->state == REPLICA_DAMAGED);
 
-        /* A slot is uncopyable if damaged rows keep its only copy from being sent to other nodes. */
         if (view->uncopyable && ret->slots_uncopyable == 0)
             ret->first_uncopyable = i;
         ret->slots_uncopyable += view->uncopyable;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes options while the node runs. node_tune stores the new values under a lock. The node's event loop applies
- * them at the beginning of its next turn (iteration), so options are constant within a turn.
+/* Changes options while the node runs. node_tune stores the new values under a lock. The loop applies them at the
+ * beginning of its next turn, so options are constant within a turn.
  *
  * Only the loop writes node->options. Other threads read single fields with the macro TUNED, so they may see one
  * new and one old value of two options that were changed together. */
@@ -38,7 +38,7 @@ enum err node_tune(struct node *node, const struct node_options *options, struct
     node->driver->tune->pending = *options;
     mutex_unlock(&node->driver->tune->lock);
     atomic_store(&node->driver->tune->has_pending, true);
-    node->world.wake(node->world.arg); /* the event loop may be asleep */
+    node->world.wake(node->world.arg); /* the loop may be asleep */
     return OK;
 }
 

@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One turn (iteration) of the node's event loop, and the shutdown of a node. A turn has a fixed order: new calls,
- * then timers, then the output of the Raft cores (ready.c), then one job for the disk thread. Packets are delivered
- * before the turn, so that after a pause a follower hears from its leader before its election timer advances.
+/* One turn of the loop, and the shutdown of a node. A turn has a fixed order: new calls, then timers, then the updates
+ * of the Raft cores (ready.c), then one disk batch. Packets are delivered before the turn, so that after a pause a
+ * follower hears from its leader before its election timer advances.
  *
- * Terms: a *call* is a request that the loop carries out asynchronously. A *group* is this node's state for one slot
- * (a shard), and its *core* is the Raft algorithm; the group is *dirty* if the core may have output. A *tick* is the
- * period of the Raft timers. A node *drains* before it stops: it refuses new calls, and hands over its leaderships.
  * Functions of other files that end in _turn, _tick or _second do the work of their part of the node that is due in
  * each turn, at each tick, or once a second. */
 #include "node/disk/disk.h"
@@ -35,7 +32,7 @@ static void tick_groups(struct node *node, unsigned ticks)
 static void run_work_of_each_second(struct node *node)
 {
     node->driver->last_each_second_ms = node->now_ms;
-    disk_want_upkeep(node); /* has the disk thread measure the free space */
+    disk_want_upkeep(node);
     upkeep_each_second(node);
     delete_jobs_each_second(node);
     proofs_each_second(node);
@@ -65,9 +62,8 @@ static void report_suspension(struct node *node, uint64_t boot_ms)
 
 void node_update_clock(struct node *node)
 {
-    /* While the machine is suspended, the boot clock runs on, but the monotonic clock (now_ms) stands still.
-     * report_suspension compares the two clocks, and tells the cores of any time spent suspended. Read the boot clock
-     * first: in the other order, a delay between the two readings would look like a suspension. */
+    /* report_suspension compares the two clocks. Read the boot clock first: in the other order, a delay between the two
+     * readings would look like a suspension. */
     uint64_t boot_ms = node->world.boot_ms(node->world.arg);
     node->now_ms = node_now_us(node) / 1000;
     report_suspension(node, boot_ms);
@@ -80,7 +76,7 @@ void node_update_clock(struct node *node)
     uint64_t skipped_ticks = due_ticks - NODE_TICKS_MAX;
     node->driver->last_tick_ms += skipped_ticks * node->options.tick_ms;
 
-    /* The pause was not the disk's fault, so do not count it towards the duration of the running disk job. */
+    /* The pause was not the disk's fault, so do not count it towards the duration of the running disk batch. */
     disk_discount_pause(node, skipped_ticks * node->options.tick_ms);
 
     /* The replicas may have missed writes during the pause, and must not serve reads as if they were up to date.
@@ -116,7 +112,6 @@ static void run_due_ticks(struct node *node)
 /* Starts the work that has arrived since the last turn, above all new calls and those that waited for a disk read. */
 static void start_new_work(struct node *node)
 {
-    /* Each node remembers when the cluster was last backed up. If that time has changed, start writing it to disk. */
     last_backup_turn(node);
 
     /* The loop must not wait for the disk, so other threads read rows for it. reads_turn advances these reads, and
@@ -124,13 +119,14 @@ static void start_new_work(struct node *node)
     reads_turn(node);
     checked_turn(node);
 
-    /* Start the calls that other threads have queued. If one is a write (a command), tell members_note_write: a node
-     * that was restored from a backup must remember that it now has data which the backup lacks. */
+    /* Start the calls that other threads have queued. If one is a command, tell members_note_write: a node that was
+     * restored from a backup must remember that it now has data which the backup lacks. */
     bool has_new_command = calls_take(node);
     if (has_new_command)
         members_note_write(node);
 
-    /* Start queued maintenance: a compaction job, checks of the slots in which a read has met damage, a check job. */
+    /* Start queued maintenance: a compaction, checks of the slots in which a read has met damage, an operator's
+     * check. */
     compaction_turn(node);
     damage_run(node);
     check_job_turn(node);
@@ -163,8 +159,8 @@ void node_turn(struct node *node)
         checks_end(node);
     }
 
-    /* Update the options and the cluster time (the wall-clock time on which a majority agrees) before any call
-     * starts. If that time has just become known, restart the calls that have waited for it. */
+    /* Update the options and the cluster time before any call starts. If that time has just become known, restart the
+     * calls that have waited for it. */
     tune_apply(node);
     bool has_time_become_known = time_turn(node);
     if (has_time_become_known)
@@ -186,7 +182,7 @@ void node_turn(struct node *node)
     delete_jobs_turn(node);
     sender_sweep_turn(node);
 
-    /* Tell followers of new commit indexes. Then take the output of the cores: what to write, send and apply. */
+    /* Tell followers of new commit indexes. Then carry out the updates of the cores. */
     ready_report_commits(node);
     ready_run(node);
     if (node->is_failed)
@@ -213,8 +209,8 @@ uint64_t node_next_deadline_ms(const struct node *node)
     if (node->is_failed)
         return UINT64_MAX;
 
-    /* If a core has output left, the next turn is due at once. The exception is when the writes collected for the disk
-     * thread have reached their limit (disk_job_is_full), because a turn then takes no output. */
+    /* If a core has output left, the next turn is due at once. The exception is when the next disk batch is full,
+     * because a turn then takes no output. */
     if (!list_is_empty(&node->dirty) && !disk_job_is_full(node))
         return 0;
 
@@ -240,7 +236,7 @@ bool node_is_drained(const struct node *node)
 {
     if (node->is_failed)
         return true;
-    if (!node->has_begun_drain) /* the loop has not begun to drain yet */
+    if (!node->has_begun_drain)
         return false;
 
     bool has_open_calls = calls_next_deadline_ms(node) != UINT64_MAX; /* every call has a deadline */

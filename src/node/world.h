@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The node's environment (its *world*): the functions that a node calls for clocks, random numbers, disk threads,
- * and connections to other nodes. The daemon implements them with threads and sockets (node/real/). Tests and
- * simulators use one thread and a seed (tests/lib/c/world.h), so that a run can be repeated.
+/* The node's environment, its *world*: the functions that a node calls for clocks, random numbers, disk threads, and
+ * connections to other nodes. The daemon implements them with threads and sockets (node/real/). Tests and simulators
+ * use one thread and a seed (tests/lib/c/world.h), so that a run can be repeated.
  *
  * No function may be NULL. "Thread" is the thread from which the node calls the function. */
 #ifndef NODE_WORLD_H
@@ -39,8 +39,8 @@ struct node_world {
     /* Causes a call of node_turn soon. Must be cheap if one is due already. Thread: any */
     void (*wake)(void *arg);
 
-    /* Runs job with node_disk_run, on another thread or later, but not within this call. The next
-     * job is submitted when node_disk_done has been called for all parts of this job (driver.h). Thread: loop */
+    /* Runs the batch with node_disk_run, on another thread or later, but not within this call. The next batch is
+     * submitted when node_disk_done has been called for all parts of this batch (driver.h). Thread: loop */
     void (*disk_submit)(void *arg, struct node_disk_job *job);
 
     /* Sends packet, which is borrowed for the call. False: there is no link, or its buffer is full.
@@ -54,10 +54,10 @@ struct node_world {
     bool (*send_request)(void *arg, node_id to, const struct call_request *request);
     bool (*send_response)(void *arg, node_id to, const struct call_response *response);
 
-    /* Runs job with node_background_run, on another thread or later, but not within this call. At most one job of each
-     * background lane (driver.h) is submitted at a time. Thread: loop */
+    /* Runs the task with node_background_run, on another thread or later, but not within this call. At most one task of
+     * each worker (driver.h) is submitted at a time. Thread: loop */
     void (*background_submit)(void *arg, struct node_background_job *job);
-    /* Sleeps, to limit how fast a background job reads. Returns false if this world cannot sleep during a job, as in
+    /* Sleeps, to limit how fast a background task reads. Returns false if this world cannot sleep during a task, as in
      * a simulation. Thread: background */
     bool (*pause_us)(void *arg, uint64_t us);
     /* Sends a frame of kind INSTALL, DIGESTS, CLOCK or NOTIFICATION; body is borrowed for the call. It may be lost,
@@ -91,8 +91,7 @@ struct node_world {
      * call. Thread: disk, or loop when the node fails */
     enum err (*save_alarms)(void *arg, struct bytes text, struct why *why);
 
-    /* Creates the ballast file with this size, or removes it (0). The file reserves space for deletes
-     * on a full disk. Thread: disk
+    /* Creates the ballast file with this size, or removes it (0). Thread: disk
      * Errors: ERR_DISK_FULL  there is no space for it now
      *         others         the file system does not support it */
     enum err (*set_ballast)(void *arg, uint64_t bytes, struct why *why);

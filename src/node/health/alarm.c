@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps this node's alarms: the problems that it reports to the operator, at most one of each kind. An alarm is
- * *raised* while its count is above 0, and *active* while its cause exists.
+/* Keeps this node's alarms, at most one of each kind. An alarm is *raised* while its count is above 0, and *active*
+ * while its cause exists.
  *
- * alarm_raise reports an *event*, and counts each occurrence. alarm_hold reports a lasting *condition*, which counts
- * once.
+ * alarm_raise reports an event, and counts each occurrence. alarm_hold reports a lasting condition, which counts once.
  *
  * Normally an alarm ends with its cause. But a disk or memory fault must stay visible after the node has repaired its
  * data. Such kinds are *kept* (is_kept). After an event of a kept kind, the alarm is saved to disk (is_saved). It stays
- * raised, even across restarts, until an operator *clears* it.
+ * raised, even across restarts, until an operator clears it.
  *
  * Kept alarms are saved as text: the line "lethe-alarms 1", then one line per alarm with kind, first time, last
  * time, count and detail. The disk thread writes the text at most once per second; a failing node writes it at once. */

@@ -24,7 +24,7 @@ bool alarm_is_raised(struct node *node, enum node_alarm_kind kind);
 bool alarm_is_saved(struct node *node, enum node_alarm_kind kind);
 /* Ends an alarm whose condition is over, unless alarm_is_saved. */
 void alarm_end(struct node *node, enum node_alarm_kind kind);
-/* Saves the alarms if they have changed. Runs on the disk thread, or on the event loop when the node fails. */
+/* Saves the alarms if they have changed. Runs on the disk thread, or on the loop when the node fails. */
 void alarm_save(struct node *node);
 
 #endif

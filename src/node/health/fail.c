@@ -31,7 +31,7 @@ static bool mute_frame(void *arg, node_id to, uint8_t kind, struct bytes body)
     return false;
 }
 
-/* Makes the node unable to send. `world` is the table of functions through which a node uses the network. */
+/* Makes the node unable to send. */
 static void node_mute(struct node_world *world)
 {
     world->send = mute_send;
@@ -48,7 +48,7 @@ void node_fail(struct node *node, enum err err, const char *text)
     node_mute(&node->world);
 
     /* These two errors mean damaged data, and their alarm must outlast the process. Save it now, because the disk
-     * thread will get no further job. */
+     * thread will get no further batch. */
     if (err == ERR_CORRUPT || err == ERR_REOPEN) {
         alarm_raise(node, NODE_ALARM_CORRUPT, "%s", text);
         alarm_save(node);
@@ -61,7 +61,7 @@ void damage_found(struct node *node, slot_id slot)
 {
     alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a row failed its checksum when it was read", slot);
 
-    /* Have the node's event loop check the slot (checks/). It looks at the slots' flags only if has_damage is set. */
+    /* Have the loop check the slot (checks/). It looks at the slots' flags only if has_damage is set. */
     if (slot < node->groups_count) {
         atomic_store(&node->groups[slot].is_damaged, true);
         atomic_store(&node->has_damage, true);

@@ -2,8 +2,7 @@
 /* Finds the most overdue item of each kind of background work (overdue.h). stats.c publishes the result for
  * /metrics.
  *
- * An item is *owed* from the time when it is due until it is done, and *overdue* once it has been due for longer
- * than its kind allows. Each module *offers* its items, and only the most overdue one of each kind is kept. */
+ * An item is overdue once it has been due for longer than its kind allows. */
 #include "node/health/overdue.h"
 
 #include <stddef.h>

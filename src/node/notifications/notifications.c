@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Notifies other threads that calls have ended or that slots (shards) have applied log entries, so that they can
- * wake the clients that wait for that. Each slot also publishes its applied index. A *call* is an asynchronous
- * operation that the node carries out for a request.
+/* Notifies other threads that calls have ended or that slots have applied log entries, so that they can wake the
+ * clients that wait for that. Each slot also publishes its applied index.
  *
- * A *notification* says that a slot has applied the entries with a log index in (after, through]. It is *local* if
- * this node has applied them, and *remote* if another node has reported them (subscriptions.c). Notifications are
- * queued, at most one local and one remote for each slot. The *listener* of node_set_listener is called once for
- * everything that has happened since the node's event loop last waited. */
+ * A *notification* says that a slot has applied the entries with a log index in (after, through]. It is local if this
+ * node has applied them, and remote if another node has reported them (subscriptions.c). Notifications are queued, at
+ * most one local and one remote for each slot. The listener of node_set_listener is called once for everything that has
+ * happened since the loop last waited. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -55,8 +54,6 @@ void notifications_add(struct node *node, struct node_notification notification)
 {
     struct notifier *notifier = node->notifier;
 
-    /* *position says where the queue already has a notification with this slot and is_remote. It counts from 1, and
-     * is 0 if there is none. */
     uint32_t *position = position_of(notifier, notification);
     if (*position == 0) {
         notifier->notifications[notifier->notifications_count++] = notification;

@@ -11,9 +11,8 @@ struct group;
 void notifications_new(struct node *node);
 void notifications_free(struct node *node);
 void notifications_applied(struct group *group); /* publishes group->applied, and queues a notification */
-/* Like notifications_applied, after the replica has got a copy of the slot's rows from the leader (an install). It
- * reports all entries again, because the old rows may have been wrong, and so may the changes that were reported for
- * them. */
+/* Like notifications_applied, after an install. It reports all entries again, because the old rows may have been wrong,
+ * and so may the changes that were reported for them. */
 void notifications_installed(struct group *group);
 /* Queues a notification. Its range of log indexes must leave no gap after that of the earlier notifications with the
  * same slot and the same is_remote. */

@@ -13,14 +13,9 @@
  * A replica that follows the slot answers every subscription, even if nothing has changed. While no answer comes,
  * the node also subscribes at the other replicas, one after the other. So it need not know why a node is silent.
  *
- * Terms:
- *   slot      a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
- *             slot
- *   reader    a client that waits for a change of some channels
- *   source    the node at which this node subscribes to a slot, usually its leader
- *   fallback  another replica, at which it also subscribes while the source is silent
- *   change    the hash of a channel, and the log index of an entry that has changed it. A subscription keeps the
- *             latest changes in a ring buffer, the *ring* */
+ * The node at which this node subscribes to a slot is the *publisher*, and the replica that it also asks while the
+ * publisher is silent is the *fallback*. A change is the hash of a channel with the log index of an entry that has
+ * changed it. A subscription keeps the latest changes in a ring buffer. */
 #include "node/notifications/subscriptions.h"
 
 #include <stdlib.h>
@@ -108,7 +103,7 @@ static void send_and_clear(struct node *node, node_id to, struct wire_notificati
     notification->slots_count = 0;
 }
 
-/* Whether this node *follows* the slot: its replica can be read, and gets new entries from a leader that is up. */
+/* Whether this node follows the slot: its replica can be read, and gets new entries from a leader that is up. */
 static bool follows(const struct group *group)
 {
     return replica_may(group, REPLICA_READ) && node_peer_is_up(group->node, group->leader);
@@ -128,8 +123,8 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
             return;
     } while (!atomic_compare_exchange_weak(wanted, &old_until_ms, until_ms + NODE_SUBSCRIPTION_MS));
 
-    /* The event loop would notice a new subscription only at its next tick. Wake it now if the old one had expired, and
-     * the reader depends on other nodes because the replica here cannot be read. */
+    /* The loop would notice a new subscription only at its next tick. Wake it now if the old one had expired, and the
+     * reader depends on other nodes because the replica here cannot be read. */
     bool had_expired = old_until_ms <= node_now_us(node) / 1000;
     if (had_expired && !replica_may(node_group(node, slot), REPLICA_READ)) {
         atomic_store(&node->subscriptions->is_renewal_requested, true);
@@ -138,7 +133,7 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
 }
 
 /* Returns the next fallback: the replica with the next higher id after the current fallback, wrapping around. Skips
- * this node, the source and nodes that are down. Returns 0 if none is left. */
+ * this node, the publisher and nodes that are down. Returns 0 if none is left. */
 static node_id next_fallback(const struct group *group, const struct subscription *subscription)
 {
     node_id first = 0;
@@ -155,8 +150,8 @@ static node_id next_fallback(const struct group *group, const struct subscriptio
 }
 
 /* Decides for each slot's subscription whether it is active, to which nodes it goes, and after which log index it
- * starts. It is active while readers wait for the slot and this node does not follow it.
- * Returns whether a source or a fallback has changed. */
+ * starts. It is active while readers wait for the slot and this node does not follow it. Returns whether a publisher or
+ * a fallback has changed. */
 static bool update_subscriptions(struct node *node)
 {
     bool have_targets_changed = false;
@@ -167,7 +162,7 @@ static bool update_subscriptions(struct node *node)
         bool was_active = subscription->is_active;
         subscription->is_active = atomic_load(&subscription->wanted_until_ms) > node->now_ms && !follows(group);
 
-        /* The source is the node to which requests for the slot are sent. 0 means none. */
+        /* The publisher is the node to which requests for the slot are sent. 0 means none. */
         node_id source = subscription->is_active ? group_node_to_ask(group) : 0;
         have_targets_changed |= source != subscription->source;
         subscription->source = source;
@@ -197,9 +192,9 @@ static bool update_subscriptions(struct node *node)
     return have_targets_changed;
 }
 
-/* Sends each peer one subscription, for all slots of which that peer is the source or the fallback. A subscription has
- * the format of a notification. For each slot it has an empty range at heard_index, which asks for the changes after
- * that index. */
+/* Sends each peer one subscription, for all slots of which that peer is the publisher or the fallback. A subscription
+ * has the format of a notification. For each slot it has an empty range at heard_index, which asks for the changes
+ * after that index. */
 static void send_subscriptions(struct node *node)
 {
     struct wire_slot_notification *slots = arena_alloc(&node->scratch, node->groups_count * sizeof(*slots));
@@ -223,8 +218,8 @@ static void add_change(struct subscription *subscription, struct wire_change cha
     if (subscription->ring == NULL)
         subscription->ring = alloc_array(NOTIFICATION_CHANGES_MAX, sizeof(*subscription->ring));
 
-    /* In a full ring, the change replaces the oldest one. The ring then has all changes only above the log index of
-     * the replaced one. An unused place has the index 0. */
+    /* In a full ring, the change replaces the oldest one. The ring then has all changes only above the log index of the
+     * replaced one. An unused element has the index 0. */
     struct wire_change *oldest = &subscription->ring[subscription->added_count % NOTIFICATION_CHANGES_MAX];
     subscription->complete_after = MAX(subscription->complete_after, oldest->index);
     *oldest = change;
@@ -238,7 +233,7 @@ static void receive_notification(struct node *node, node_id from, const struct w
     struct subscription *subscription = &node->subscriptions->slots[notification->slot];
     raft_index heard_before = subscription->heard_index;
 
-    /* Any answer ends the silence. If it comes from the source, the fallback is not needed. */
+    /* Any answer ends the silence. If it comes from the publisher, the fallback is not needed. */
     subscription->silent_since_ms = node->now_ms;
     if (from == subscription->source)
         subscription->fallback = 0;
@@ -309,7 +304,7 @@ static void receive_subscription(struct node *node, node_id from, const struct w
     struct subscriptions *all = node->subscriptions;
     uint32_t at = 0;
 
-    /* Find the node's item in the array, or else the first free place. */
+    /* Find the node's item in the array, or else the first free one. */
     while (at < all->subscribers_count && all->subscribers[at].id != from)
         at++;
     if (at == NODE_MEMBERS_MAX)
@@ -344,8 +339,8 @@ static void list_change(void *arg, uint64_t channel, uint64_t index)
     list->count++;
 }
 
-/* Returns a notification of the channels that the slot's entries after the log index `after` have changed. Its list
- * of changes is in the node's scratch arena, which is emptied after each iteration of the event loop. */
+/* Returns a notification of the channels that the slot's entries after the log index `after` have changed. Its list of
+ * changes is in the node's scratch arena, which is emptied after each turn. */
 static struct wire_slot_notification notification_after(struct group *group, raft_index after)
 {
     struct wire_slot_notification ret = {.slot = group->slot, .after = after, .through = group->applied};

@@ -8,8 +8,8 @@
 
 void subscriptions_new(struct node *node);
 void subscriptions_free(struct node *node);
-/* Renews this node's subscriptions, and notifies the nodes that have subscribed here of newly applied entries.
- * Call it in each iteration of the event loop. has_ticked: the node's timer has ticked in this iteration. */
+/* Renews this node's subscriptions, and notifies the nodes that have subscribed here of newly applied entries. Call it
+ * in each turn. has_ticked: a tick has run in this turn. */
 void subscriptions_turn(struct node *node, bool has_ticked);
 /* Processes the body of a NOTIFICATION frame: a subscription or a notification. Errors: ERR_BAD_FORMAT */
 MUST_USE enum err subscriptions_receive(struct node *node, node_id from, struct bytes body, struct why *why);

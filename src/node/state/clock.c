@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the *cluster time*: the wall-clock time on which a majority of the nodes agrees. time/cluster_time.c keeps
- * it in node->clock as an offset to the *boot clock*, which counts from the start of the machine and never jumps. A
- * second offset is used for expiry. It is TIME_NO_OFFSET while no data may expire. */
+/* Reads the cluster time from node->clock (clock.h). */
 #include "node/state/node_state.h"
 
 /* Returns the boot clock plus offset_ms, or 0 if that is negative. So TIME_NO_OFFSET gives 0. */

@@ -10,7 +10,7 @@
 
 #define TIME_NO_OFFSET INT64_MIN
 
-/* The cluster time, as an offset: a Unix time minus the boot clock of this node (world.boot_ms, which never jumps).
+/* The cluster time, as an offset: a Unix time minus the *boot clock* of this node (world.boot_ms, which never jumps).
  * Any thread may read the atomic members. */
 struct node_clock {
     atomic_int_fast64_t offset_ms;

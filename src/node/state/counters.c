@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Updates the node's histograms, and the counters of appended and deleted messages. stats.c reads them for /metrics.
- * A struct msg_result is the outcome of one applied command. */
+/* Updates the node's histograms, and the counters of appended and deleted messages. stats.c reads them for /metrics. */
 #include "node/state/node_state.h"
 #include "wire/command.h"
 

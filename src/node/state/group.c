@@ -1,13 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Small operations on struct group (group.h), the node's state for one slot: the lists of groups that need work,
- * references to payloads, and packets that wait for the disk.
- *
- * Terms:
- *   core         the Raft algorithm of one group (group->raft). It does no I/O. Its output, an *update*, says what
- *                to write, send and apply
- *   amnesia      the state of a replica that has lost log entries or votes that it had acknowledged
- *   quarantined  said of a replica whose rows are known to be wrong
- *   learner      a member that gets the log, but does not vote */
+/* Small operations on struct group (group.h): the lists of groups that need work, references to payloads, and packets
+ * that wait for the disk. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Defines struct group: the Raft core of one slot, and all other state that the node has for that slot. An *update*
- * (struct raft_update) is the output of the core: what to write, send and apply. ready.c carries it out. Private to the
+/* Defines struct group: the Raft core of one slot, and all other state that the node has for that slot. Private to the
  * module.
  *
  * Thread: loop, unless a comment says otherwise. */
@@ -80,8 +79,8 @@ struct group {
      * may read it */
     atomic_uint_fast64_t current_until_ms;
 
-    /* Set by members/. place: the voters that the member table assigns to the slot. reported_leader: the node that has
-     * announced that it leads the slot; a node without a replica uses it instead of `leader`. */
+    /* Set by members/. The replica set has the voters that the member table assigns to the slot. reported_leader: the
+     * node that has announced that it leads the slot; a node without a replica uses it instead of `leader`. */
     struct members_place place;
     node_id reported_leader;
 

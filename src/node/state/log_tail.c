@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The *log tail* keeps the newest entries of a Raft log in memory, so that they can be sent and applied without a read
- * from disk (log_tail.h).
- *
- * The tail has the log indexes [first, next). It is a ring buffer whose capacity is a power of two: the place of an
- * entry is its log index modulo the capacity. */
+/* The log tail (log_tail.h) has the log indexes [first, next). It is a ring buffer whose capacity is a power of two:
+ * the position of an entry is its log index modulo the capacity. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -36,7 +33,7 @@ static void tail_grow(struct group_log_tail *tail)
     uint32_t capacity = tail->capacity == 0 ? TAIL_FIRST_CAPACITY : tail->capacity * 2;
     struct tail_entry *ring = alloc_array(capacity, sizeof(*ring));
 
-    /* The place of an entry depends on the capacity, so the entries are moved one by one. */
+    /* The position of an entry depends on the capacity, so the entries are moved one by one. */
     for (raft_index i = tail->first; i < tail->next; i++)
         ring[i & (capacity - 1)] = *tail_at(tail, i);
 

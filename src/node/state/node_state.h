@@ -39,8 +39,8 @@ struct node {
     uint64_t kept_bytes;     /* size of the payloads that group_keep_payload holds, in all groups */
     uint64_t backlog_bytes;  /* raft_backlog_bytes of all groups, at the last tick */
     uint64_t tail_bytes;     /* size of the log entries that all groups keep in memory (log_tail.h) */
-    /* Set by boot.c, so that lower layers can call it. Creates a group's Raft core again from the store, as at
-     * startup. No disk job, running or being filled, may have work of the group. */
+    /* Set by boot.c, so that lower layers can call it. Creates a group's Raft core again from the store, as at startup.
+     * No disk batch, running or being filled, may have work of the group. */
     enum err (*boot_again)(struct group *group, struct why *why);
 
     /* Set by stats.c, so that lower layers can call it. Publishes the groups that have changed to other threads. */

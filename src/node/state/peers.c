@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tracks the nodes of the cluster (*peers*; the list includes this node): when each was last heard from, and what it
- * reported about itself. members/ fills the list from the *member table*, which says which nodes the cluster has and
- * which of them should hold each slot (shard). A *group* is this node's state for one slot.
+/* Tracks the nodes of the cluster (the list includes this node): when each was last heard from, and what it reported
+ * about itself. members/ fills the list from the member table.
  *
- * Only the node's event loop changes a peer. It takes view_lock for that, because other threads read the list. */
+ * Only the loop changes a peer. It takes view_lock for that, because other threads read the list. */
 #include <stdio.h>
 
 #include "node/limits.h"
@@ -70,7 +69,7 @@ void peers_heard(struct node *node, node_id id)
     if (peer == NULL)
         return;
 
-    /* now_ms is the same for all packets of one iteration of the loop, so only the first needs to take the lock. */
+    /* now_ms is the same for all packets of one turn, so only the first needs to take the lock. */
     if (peer->is_link_broken || peer->contact_ms != node->now_ms)
         record_contact(node, peer, node->now_ms);
 }
@@ -130,7 +129,7 @@ node_id group_node_to_ask(const struct group *group)
 {
     const struct node *node = group->node;
 
-    /* A node with a replica learns the leader from Raft. 0 stands for no node. */
+    /* A node with a replica learns the leader from Raft. */
     node_id other_leader = group->leader == node->options.id ? 0 : group->leader;
     if (atomic_load(&group->holds))
         return other_leader;

@@ -1,13 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The states of a *replica*, this node's copy of a slot (shard): what each state allows, and which states may follow
- * it. ../README.md says what causes each transition.
- *
- * Terms:
- *   install      the copying of the slot's rows from the leader: the states INSTALLING and FINISHING, or INTERRUPTED
- *                after a restart
- *   halted       applies nothing more, because an entry needs a damaged row: HALTED, or DAMAGED if another voter
- *                exists or the rows are wrong
- *   quarantined  has wrong rows, but still applies entries */
+/* The states of a replica: what each state allows, and which states may follow it. ../README.md says what causes each
+ * transition. */
 #include "node/state/replica.h"
 
 #define BIT(state) (1u << REPLICA_##state)
@@ -48,7 +41,7 @@ bool replica_may(const struct group *group, enum replica_right right)
     if (right == REPLICA_READ && replica_is_absent(group))
         return false;
 
-    /* A replica in *amnesia* has lost log entries that it had acknowledged. It has no right in any state. */
+    /* A replica in amnesia has no right in any state. */
     return (states[atomic_load(&group->state)].rights & right) != 0 && !group->has_amnesia;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Computes the cluster time, a wall-clock time on which a majority of the nodes agrees, so that one wrong clock cannot
- * make messages expire early. It is kept as the *boot clock* (time since the machine started, which never jumps) plus
- * an offset. The members exchange their wall clocks once a second.
+ * make messages expire early. It is kept as an offset to the boot clock (state/clock.h), and so are the wall clocks of
+ * the members. The members exchange these once a second.
  *
  * 1. The time follows the median of the clocks while a majority of the members agrees with that median. A node that
  *    has seen no such majority since its start proposes nothing.
@@ -19,12 +19,8 @@
  *
  * An alarm is raised whenever one of these rules delays writes or expiry. Only the trusted time is stored.
  *
- * Terms:
- *   offset     a Unix time minus the boot clock of this node. All wall clocks are kept and compared as offsets
- *   poll       a summary of the clocks that the members have reported recently
- *   confirmed  said of the time while a majority agrees with it, and no step is pending
- *   known      said of the time while the node may timestamp writes: it has been confirmed at least once, and no
- *              forward step is pending */
+ * The time is *confirmed* while a majority agrees with it, and no step is pending. It is *known*, so that the node may
+ * timestamp writes, if it has been confirmed at least once, and no forward step is pending. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

@@ -10,12 +10,11 @@
 struct frame_clock;
 
 void time_new(struct node *node);
-/* Reads the stored *trusted time*: the last time at which data was allowed to expire (rule 4 in cluster_time.c).
- * Errors: ERR_CORRUPT, ERR_DISK_FAILED */
+/* Reads the stored trusted time (rule 4 in cluster_time.c). Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err time_boot(struct node *node, struct why *why);
 void time_free(struct node *node);
-/* Exchanges clocks when that is due, and updates the time. Call it in each turn of the event loop, before starting
- * requests. Returns true if the node has just become able to timestamp writes (time_is_known). */
+/* Exchanges clocks when that is due, and updates the time. Call it in each turn, before starting calls. Returns true if
+ * the node has just become able to timestamp writes (time_is_known). */
 bool time_turn(struct node *node);
 void time_exchange_soon(struct node *node); /* makes the next turn send a CLOCK frame to all members */
 /* Processes a CLOCK frame from a member, and answers it if it asks for this node's clock. */

@@ -6,13 +6,13 @@
  *
  * The times do not go through Raft, so they spread even while most nodes are down. If a time is lost, the backup only
  * seems older. A restore does not copy the times: the new cluster needs a backup of its own. The store keeps them among
- * the values of slot (shard) 0, although they belong to the whole node.
+ * the values of slot 0, although they belong to the whole node.
  *
  * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have
  * stopped.
  *
- * A time passes through the fields of struct backup_time: a client's thread sets reported_ms, the node's event loop
- * moves it to known_ms, the disk thread writes storing_ms, and then stored_ms shows it to all threads. */
+ * A time passes through the fields of struct backup_time: a client's thread sets reported_ms, the loop moves it to
+ * known_ms, the disk thread writes storing_ms, and then stored_ms shows it to all threads. */
 #include "node/time/last_backup.h"
 
 #include <stdlib.h>
@@ -81,8 +81,7 @@ static enum err write_times(struct disk_task *task, struct store_batch *batch, s
     return OK;
 }
 
-/* Called on the node's event loop when the row of write_times is durable. Only now do other threads see the new
- * times. */
+/* Called on the loop when the row of write_times is durable. Only now do other threads see the new times. */
 static void on_times_written(struct disk_task *task)
 {
     struct last_backup *backup = CONTAINER_OF(task, struct last_backup, task);

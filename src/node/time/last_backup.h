@@ -7,7 +7,7 @@
 #include "node/node.h"
 
 void last_backup_new(struct node *node);
-void last_backup_free(struct node *node); /* the disk jobs must be freed first */
+void last_backup_free(struct node *node); /* the disk batches must be freed first */
 /* Reads the stored times. Errors: ERR_DISK_FAILED */
 MUST_USE enum err last_backup_boot(struct node *node, struct why *why);
 /* Records the end of a backup that a client or another member has reported, unless a later one is known, or this
