@@ -3,7 +3,7 @@
  * result to bytes and back. Each *_fields function both encodes and decodes, depending on the codec (base/codec.h).
  *
  * An *admin call* is any call to a node except a command or a read: a request of an operator, or of another node.
- * A *slot* is a shard of the data, and a *replica* is one node's copy of it.
+ *
  * The last argument of codec_u8 and similar functions is the largest value that decoding accepts. */
 #include "node/calls/admin_codec.h"
 
@@ -149,8 +149,7 @@ static void item_fields(struct codec *codec, struct node_admin_item *item)
  * use. */
 static void admin_fields(struct codec *codec, struct node_admin *admin)
 {
-    /* The result of a COLLECT call, which removes old records of deletes. The floor is the log index up to which the
-     * records are removed. held_by lists the nodes that have not applied all of the old deletes yet. */
+    /* The result of a COLLECT call. */
     CODEC_NUMBERS(codec, &admin->floor_before, &admin->floor_after, &admin->removed);
 
     codec_count(codec, &admin->held_by_count, ARRAY_LEN(admin->held_by));
@@ -162,7 +161,7 @@ static void admin_fields(struct codec *codec, struct node_admin *admin)
     for (uint32_t i = 0; i < admin->items_count; i++)
         item_fields(codec, &admin->items[i]);
 
-    /* The result of a SLOT call, which asks for the state of a slot. */
+    /* The result of a SLOT call. */
     codec_bool(codec, &admin->has_slot);
     if (admin->has_slot)
         slot_fields(codec, &admin->slot);

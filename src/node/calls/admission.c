@@ -3,13 +3,10 @@
  * refuses new commands at once (QUEUE_FULL), so that the accepted ones are answered in time. Reads do not count:
  * they are short and do not wait for a sync.
  *
- * The limit is at most `submit_max_commands`. At each tick it shrinks by an eighth if more than one in 16 commands
- * took longer than NODE_ADMIT_TARGET_MS, and by half if most did. Otherwise it grows by an eighth. It never falls
- * below NODE_ADMIT_MIN, so that a slow disk alone cannot lock out a few clients. The limit does not change while no
- * command is answered, for example without a leader.
- *
- * Terms: a *command* is a call that writes. The *window* is the current limit. A *tick* is the period of the timers
- * of the node's event loop. A command is *late* if it took longer than NODE_ADMIT_TARGET_MS. */
+ * The limit, or *window*, is at most `submit_max_commands`. At each tick it shrinks by an eighth if more than one in 16
+ * commands were late (took longer than NODE_ADMIT_TARGET_MS), and by half if most were. Otherwise it grows by an
+ * eighth. It never falls below NODE_ADMIT_MIN, so that a slow disk alone cannot lock out a few clients. The limit does
+ * not change while no command is answered, for example without a leader. */
 #include "node/calls/state.h"
 #include "node/limits.h"
 

@@ -2,11 +2,7 @@
 /* Handles the calls (struct node_call) of clients, operators and other nodes: routes each call, tracks what it waits
  * for, and ends it. A call belongs to its caller again when on_done runs. Private to the module.
  *
- * Thread: loop, unless a comment says otherwise.
- *
- * Terms: a *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. A call is
- * *open* from its start until it ends. A *read index* is the log index that must be applied before a linearizable
- * read is answered. */
+ * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CALLS_H
 #define NODE_CALLS_H
 
@@ -24,7 +20,7 @@ typedef void call_handler(struct group *group, struct node_call *call);
 /* Creates node->calls; node->groups must exist. table is borrowed, and has a handler for each enum node_call_kind. */
 void calls_new(struct node *node, call_handler *const *table);
 void calls_free(struct node *node); /* call calls_end first */
-/* Starts the calls that other threads have queued. Returns whether one of them is a write (a command). */
+/* Starts the calls that other threads have queued. Returns whether one of them is a command. */
 bool calls_take(struct node *node);
 void checked_turn(struct node *node); /* resumes the calls whose rows were prefetched; call it after reads_turn */
 /* Does the periodic work for calls, such as retrying those that wait for a leader. Call it at each Raft tick. */

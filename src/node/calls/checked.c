@@ -1,16 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes calls wait until the rows that they need are in memory (disk/reads.h).
  *
- * If a slot has only one voter (a replica that votes in Raft), a command that needs a damaged row would halt it.
- * So that voter checks each command before proposing it, and refuses it if a row is damaged. Later commands of the
- * slot wait behind a command that is being checked, so that they keep their order.
+ * If a slot has only one voter, a command that needs a damaged row would halt it. So that voter checks each command
+ * before proposing it: it looks up the command's rows, and refuses it if one is damaged. Later commands of the slot
+ * wait behind a command that is being checked, so that they keep their order.
  *
- * Other calls wait here so that the loop does not block on the disk. They need not keep their order.
- *
- * Terms: a *call* is a request that the node's event loop carries out, and a *command* is a call that writes. A
- * *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. A *prefetch* makes other
- * threads read rows into memory. To *check* a command is to look up its rows, which shows whether they are damaged.
- * A slot *halts* when it cannot apply an entry of its log. */
+ * Other calls wait here so that the loop does not block on the disk. They need not keep their order. */
 #include "node/calls/state.h"
 #include "node/disk/reads.h"
 #include "node/health/fail.h"

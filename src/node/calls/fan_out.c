@@ -4,10 +4,7 @@
  * when all parts have ended. A call that asks whether a delete is purged also goes to the nodes that may have held the
  * slot before.
  *
- * Terms: a *call* is a request that the node's event loop carries out. A *slot* is a shard with its own Raft group; its
- * *members* are the nodes in that group, and a *former replica* is a node that was in it. A *fan* is the state of one
- * original call, whose result has one *item* for each node (struct node_admin). The waiter_* functions keep track of
- * unfinished calls. A delete is *purged* on a node when the bytes of the deleted messages have left its files. */
+ * A struct fan is the state of one original call. Its result (struct node_admin) has one item for each node. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

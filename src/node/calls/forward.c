@@ -6,11 +6,7 @@
  * the other node has refused was certainly not applied. If the refusal names another leader, the call is sent there,
  * at most FORWARD_HOPS_MAX times in all.
  *
- * A request that arrives here becomes a call of this node, with this node's limits.
- *
- * Terms: a *call* is a request that the node's event loop carries out: a *command* (a write), a read, or else an
- * *admin call*. A *slot* is a shard with its own Raft log and leader, and a *group* is this node's state for one
- * slot. A *link* is a connection to another node. Each forwarding of a call is one *hop*. */
+ * A request that arrives here becomes a call of this node, with this node's limits. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -308,8 +304,7 @@ node_id forward_sender(const struct node *node, const struct node_call *call)
     return call->on_done == remote_done ? ((const struct remote_call *)call->arg)->from : node->options.id;
 }
 
-/* Returns whether the request is a NODE_CALL_ANNOUNCE, with which a node passes on the member table (the list of the
- * cluster's nodes). */
+/* Returns whether the request is a NODE_CALL_ANNOUNCE, with which a node passes on the member table. */
 static bool is_announcement(const struct call_request *request)
 {
     struct node_call call = {0};

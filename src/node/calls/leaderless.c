@@ -6,17 +6,14 @@
  * A call waits only if it is certainly not in the Raft log, so it can still be refused. A forwarded call waits on
  * the node that it came from. A call waits in the same way if the leader is not ready for it (route_postpone_or_fail).
  *
- * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off.
- *
- * Terms: a *call* is a request that the node's event loop carries out. A *slot* is a shard with its own Raft log and
- * leader. A *group* is this node's state for one slot, and its *core* is the Raft algorithm. */
+ * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off. */
 #include "node/calls/state.h"
 #include "node/limits.h"
 
 /* Returns whether the slot will probably have a usable leader soon, so that a call should wait and not be refused.
  *
- * status.leader is the leader that the core knows now. group->leader is a copy that the event loop updates a moment
- * later, so a difference means that the leader has just changed. In both, 0 means none. */
+ * status.leader is the leader that the core knows now. group->leader is a copy that the loop updates a moment later, so
+ * a difference means that the leader has just changed. In both, 0 means none. */
 static bool is_between_leaders(const struct group *group)
 {
     const struct node *node = group->node;
@@ -42,8 +39,8 @@ static bool is_between_leaders(const struct group *group)
  * because NODE_LEADERLESS_MS have passed since it first had to wait. */
 static bool try_to_wait(struct group *group, struct node_call *call)
 {
-    /* If no leader appears, a waiting call is refused. A command that is already in the Raft log (proposed) could still
-     * take effect after that refusal, so it must never wait here. */
+    /* If no leader appears, a waiting call is refused. A command that is already proposed could still take effect after
+     * that refusal, so it must never wait here. */
     assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Forwards a read to another node (a member of the cluster) when this node has no usable copy of the data. It also
- * answers the reads that other nodes forward here.
+/* Forwards a read to another node when this node has no usable copy of the data. It also answers the reads that other
+ * nodes forward here.
  *
  * A read is forwarded if this node has no replica of the slot, or if its replica is receiving an install, is
  * quarantined, or is in amnesia. The request says what to read (msg/remote.h). It goes to the slot's leader or, if the
@@ -14,13 +14,7 @@
  * read thread. A short read of rows in memory is done on the loop instead, because waking a thread and returning from
  * it costs more than that read.
  *
- * All answers of a call must fit into one frame. One page or list always does (MSG_PAGE_MAX_BYTES).
- *
- * Terms: a *call* is a request that the node's event loop carries out, and a *query* describes what to read. A
- * *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot; the node *holds* the
- * slot if it has a replica. An *install* replaces a replica's rows with the leader's. A *quarantined* replica has
- * wrong rows, and one in *amnesia* has lost log entries. Each forwarding of a read is one *hop*. A *page* is a range
- * of a channel's messages. */
+ * All answers of a call must fit into one frame. One page or list always does (MSG_PAGE_MAX_BYTES). */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -67,7 +61,6 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
     if (leader != 0 && leader != call->priv.node_to_avoid && send_read(group, call, leader))
         return true;
 
-    /* group->place lists the nodes to which the slot is assigned. */
     const struct members_place *place = &group->place;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
@@ -91,7 +84,7 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
     char text[256];
     if (atomic_load(&group->holds)) {
         (void)snprintf(text, sizeof(text), "%s%s", READ_UNREADY_TEXT, forward_failure);
-    } else if (group->node->published_identity[0] == 0) { /* the node has no cluster identity */
+    } else if (group->node->published_identity[0] == 0) {
         (void)snprintf(text, sizeof(text), "node %u is not part of the cluster yet: ask another node",
                        (unsigned)group->node->options.id);
     } else {
@@ -114,8 +107,8 @@ void query_forward_or_refuse(struct group *group, struct node_call *call)
      * waits until this node's own store is up to date. */
     bool is_forwardable = call->read.consistency != NODE_LOCAL && call->read.queries_count > 0;
 
-    /* Even if another node reads the rows, this node builds the reply to the client. For that it needs the cluster's
-     * *history*, an id that is part of every paging cursor. A new node does not know the history yet. */
+    /* Even if another node reads the rows, this node builds the reply to the client. For that it needs the id of the
+     * cluster's history, which is part of every paging cursor. A new node does not know the history yet. */
     bool knows_history = node_history(group->node) != 0;
     if (!is_forwardable || !knows_history) {
         refuse_unready(group, call, ERR_UNREADY, /* forward_failure */ "");
@@ -465,7 +458,7 @@ static void remote_read_run(struct node_background_job *job)
     struct remote_read *remote = CONTAINER_OF(job, struct remote_read, job);
     const struct node_call *call = &remote->call;
 
-    /* The job may have waited for a read thread so long that the other node has given up. */
+    /* The task may have waited for a read thread so long that the other node has given up. */
     if (node_now_us(remote->node) / 1000 >= call->deadline_ms) {
         remote->err = why_set(&remote->why, ERR_BUSY, "too many reads for other nodes are waiting");
         return;
@@ -537,7 +530,7 @@ static void on_read_call_done(struct node_call *call, void *arg)
         return;
     }
 
-    /* A short read is done at once. A longer read would block the event loop, so it goes to a read thread. */
+    /* A short read is done at once. A longer read would block the loop, so it goes to a read thread. */
     if (answer_on_loop(remote)) {
         remote_read_send_answers(&remote->job);
         return;

@@ -1,21 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes a read wait until this node's copy of the data (its replica) is as up to date as the client demands. This wait
- * is a READ call. The call reads nothing itself: after it ends, the caller reads the store on its own thread.
+/* Makes a read wait until this node's replica is as up to date as the client demands. This wait is a READ call. The
+ * call reads nothing itself: after it ends, the caller reads the store on its own thread.
  *
- * A linearizable read asks the Raft core for a read index: a commit index that includes every write acknowledged
- * before the read (rule R16 in src/raft/README.md). All reads of a group in one turn share that index, and one round
- * of heartbeats confirms it. The read then waits until this node has applied both the read index and min_index.
+ * A linearizable read asks the Raft core for a read index (rule R16 in src/raft/README.md). All reads of a group in one
+ * turn share that index, and one round of heartbeats confirms it. The read then waits until this node has applied both
+ * the read index and min_index.
  *
- * A replica is "current" if this process knows that it had applied all committed entries a short time ago. A local
- * read of a current replica waits only for min_index. On any other replica it is carried out like a linearizable read,
+ * A replica is *current* if this process knows that it had applied all committed entries a short time ago. A local read
+ * of a current replica waits only for min_index. On any other replica it is carried out like a linearizable read,
  * because that replica may have missed a delete.
  *
- * If this node has no readable replica, query.c sends the read to another member.
- *
- * Terms: a *call* is a request that the node's event loop carries out, and a *turn* is one iteration of that loop. A
- * *slot* is a shard with its own Raft log. A *group* is this node's state for one slot, and its *core* is the Raft
- * algorithm. A *tick* is the period of the Raft timers. min_index is a log index that the client wants to be
- * applied. */
+ * If this node has no readable replica, query.c sends the read to another member. */
 #include "node/calls/state.h"
 
 /* How long a replica stays current without news from a leader: the longer of these two. An election takes less. */
@@ -108,8 +103,8 @@ static void read_local(struct group *group, struct node_call *call)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* Refuse the read if the replica has lost entries (amnesia), is being replaced (installing), or has wrong rows
-     * (quarantined). The read is not forwarded, because NODE_LOCAL demands an answer from this node. */
+    /* Refuse the read if the replica is not readable. It is not forwarded, because NODE_LOCAL demands an answer from
+     * this node. */
     if (status.amnesia || status.installing || status.quarantined) {
         query_forward_or_refuse(group, call);
         return;
@@ -161,7 +156,6 @@ void read_start(struct group *group, struct node_call *call)
     if (replica_is_absent(group)) {
         query_forward_or_refuse(group, call);
     } else if (group->state == REPLICA_HALTED) {
-        /* The replica has stopped applying its log, because an entry needs a damaged row. */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
@@ -231,8 +225,8 @@ void read_request_indexes(struct node *node)
 
 void read_index_arrived(struct group *group, const struct raft_read_done *done)
 {
-    /* Each request for a read index has a number, its tag. Every waiting read has the tag of its request in priv.id,
-     * and reads_asked is sorted by it. Skip the reads of earlier requests. */
+    /* Every waiting read has the tag of its request in priv.id, and reads_asked is sorted by it. Skip the reads of
+     * earlier requests. */
     struct list *item = group->calls->reads_asked.next;
     while (item != &group->calls->reads_asked && CALL_OF(item)->priv.id < done->tag)
         item = item->next;

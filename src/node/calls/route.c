@@ -1,14 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Routes writes and leadership transfers to the leader of their slot. If this node is the leader, it passes them to the
- * Raft algorithm. Otherwise it forwards them. This file is also where calls are started.
+ * Raft core. Otherwise it forwards them. This file is also where calls are started.
  *
  * A command that is refused here was certainly not applied. Once a command is proposed or forwarded, only the log
- * shows whether it is applied.
- *
- * Terms: a *call* is a request that the node's event loop carries out, and a *command* is a call that writes. To
- * *propose* a command is to append it to the Raft log of its *slot* (a shard). A *group* is this node's state for
- * one slot, and its *core* is the Raft algorithm. The *cluster time* is the wall-clock time on which a majority
- * agrees. A replica is *halted* if applying has stopped at a damaged row. */
+ * shows whether it is applied. */
 #include "msg/jobs.h"
 #include "node/calls/state.h"
 #include "node/disk/disk.h"
@@ -27,9 +22,9 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
-        /* These two commands erase names of users or channels. A background task (upkeep/sender_sweep.c) may have just
-         * read such a name, and would bring it back into the log in a command of its own. So record the index of the
-         * erasure. The task discards what it has read before this index was applied. */
+        /* These two commands erase names of users or channels. The sweep (upkeep/sender_sweep.c) may have just read
+         * such a name, and would bring it back into the log in a command of its own. So record the index of the
+         * erasure. The sweep discards what it has read before this index was applied. */
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
@@ -51,7 +46,6 @@ enum err route_propose_own(struct group *group, const struct command *command, s
      * because they are down. */
     bool has_time = time_is_known(node) || command->kind == COMMAND_MEMBERS;
 
-    /* space_has_share: only so many bytes may enter the log between two measurements of the free disk space. */
     if (!has_time || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
         return ERR_BUSY;
 
@@ -141,17 +135,16 @@ static void propose_call(struct group *group, struct node_call *call)
     if (refuse_if_unable(group, call))
         return;
 
-    /* A user can be blocked from writing. The contents of that user's messages must then not even reach the log. Just
-     * after a restart, the leader may not know of a block, because it is still applying its log. So commands that
-     * append messages wait until that is done. */
+    /* The contents of a blocked user's messages must not even reach the log. Just after a restart, the leader may not
+     * know of a block, because it is still applying its log. So commands that append messages wait until that is
+     * done. */
     if (is_replaying_log(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
         route_postpone_or_fail(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;
     }
 
-    /* A command that needs a damaged row would halt this replica. If this node is the slot's only voter, no other node
-     * could take over, so the rows are checked first. false means that the call now waits for this check, or has been
-     * refused. */
+    /* The only voter of a slot checks the rows first (checked.c). false means that the call now waits for this check,
+     * or has been refused. */
     if (!checked_allows(group, call))
         return;
 
@@ -163,8 +156,7 @@ static void propose_call(struct group *group, struct node_call *call)
         return;
     }
 
-    /* The free disk space is measured only from time to time. So that the disk cannot fill up unnoticed, the log may
-     * use only a share of the free space until the next measurement. Wait if that share is used up. */
+    /* Wait if the log has used up its share of the free disk space (disk/space.c). */
     if (!space_has_share(node)) {
         route_postpone_or_fail(group, call, ERR_BUSY,
                                "too many bytes of commands are under way for the free disk space");
@@ -277,8 +269,7 @@ void route_retry_all(struct node *node)
 
 bool route_to_leader(struct group *group, struct node_call *call)
 {
-    /* group->role is a copy that the event loop updates later. So ask the core too, which may just have stepped
-     * down. */
+    /* group->role is a copy that the loop updates later. So ask the core too, which may just have stepped down. */
     if (group->role == RAFT_LEADER && raft_role(group->raft) == RAFT_LEADER)
         return false;
 

@@ -49,7 +49,7 @@ struct calls {
 
     /* read.c */
     struct list groups_with_new_reads; /* the struct group_calls whose reads_new is not empty */
-    uint64_t last_read_tag; /* the last *tag*: a number that identifies a request to a core for a read index */
+    uint64_t last_read_tag;            /* the last tag: a number that identifies a request to a core for a read index */
 };
 
 /* group->calls: the calls of one slot */

@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Answers queries (node_ask) and opens backups from this node's own database, the store. After each read, checks that
- * the local data could be trusted. If not, the client gets an error instead of the result. The functions run on the
- * caller's thread. Thread: any.
- *
- * Terms: a *slot* is a shard of the channels, its *replica* is its copy on this node, and a *group* is this node's
- * state for one slot. A *query* describes what to read from one slot. An *install* replaces the rows of a replica
- * with those of the leader. The *history* is an id of the cluster that changes with each restore from a backup. */
+/* Answers queries (node_ask) and opens backups from this node's own store. After each read, checks that the local data
+ * could be trusted. If not, the client gets an error instead of the result. The functions run on the caller's thread.
+ * Thread: any. */
 #include <string.h>
 
 #include "msg/backup.h"
@@ -26,14 +22,14 @@ static const char *unready_reason(const struct group *group)
 
 /* Call this after a read of the store that has returned `err`. Returns the error that the client should get. Even a
  * successful read becomes an error if the replica cannot be trusted. Also reports damaged rows and disk failures to the
- * event loop.
+ * loop.
  *
  * An install may begin during the read. Checking afterwards catches that, because an install marks the replica as
  * unreadable before it changes any row. */
 static enum err outcome_for_client(struct node *node, uint32_t slot, enum err err, struct why *why)
 {
     if (err == ERR_DISK_FAILED)
-        atomic_store(&node->read_failed, true); /* the event loop then stops the node */
+        atomic_store(&node->read_failed, true); /* the loop then stops the node */
     if (err == ERR_CORRUPT)
         damage_found(node, slot);
 
@@ -91,7 +87,7 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
     case MSG_QUERY_SEQS:
     case MSG_QUERY_CLIENT_MSG_NO:
     case MSG_QUERY_CHANNEL:
-    case MSG_QUERY_KINDS: /* only the number of kinds */
+    case MSG_QUERY_KINDS:
         break;
     }
     return slot_of(node, query->channel);
@@ -104,8 +100,7 @@ bool query_is_of_slot(const struct node *node, const struct msg_query *query, ui
 
 struct msg_period query_recent_proofs(const struct node *node)
 {
-    /* A proof records when deleted data was verified to be gone from the disks. Its delete job is kept for keep_ms
-     * after that, so that the client can fetch a certificate of the erasure. */
+    /* A delete job is kept for keep_ms after its proof, so that the client can fetch a certificate of the erasure. */
     uint64_t keep_ms = MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
     uint64_t cutoff_ms = node_ago_ms(node, keep_ms);
     if (cutoff_ms == 0) /* this node does not trust its time, so any proof may be recent */
@@ -143,8 +138,6 @@ static struct msg_query with_local_inputs(struct node *node, const struct msg_qu
     else if (query->kind == MSG_QUERY_RULES)
         local_query.rules.now_ms = node_time_ms(node);
     else if (query->kind == MSG_QUERY_DELETE_JOBS)
-        /* A delete job stays of interest for a while after its data was proved to be erased, because its client may
-         * still fetch a certificate. `recent` is the range of times in which such a proof counts as recent. */
         local_query.jobs.recent = query_recent_proofs(node);
     return local_query;
 }

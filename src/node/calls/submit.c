@@ -1,12 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Accepts requests (calls) for this node, and passes them to its event loop. Calls from other threads go through a
- * queue that the loop empties in each turn; calls from other nodes start at once. This file also creates and frees
- * node->calls, the state that the files of this directory share.
- *
- * Terms: a *call* is a request that the node's event loop carries out asynchronously; a *turn* is one iteration of
- * that loop. A *command* is a call that writes. call->command has the encoded write; some other kinds of calls keep
- * their encoded request there too. A *slot* is a shard with its own Raft log, and a *group* is this node's state for
- * one slot. */
+/* Accepts calls, and passes them to the loop. Calls from other threads go through a queue that the loop empties in each
+ * turn; calls from other nodes start at once. This file also creates and frees node->calls, the state that the files of
+ * this directory share. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -216,7 +211,7 @@ void calls_new(struct node *node, call_handler *const *table)
                                                      .on_wake = node->world.wake,
                                                      .arg = node->world.arg});
 
-    /* `window` limits the number of writes in progress. It begins at its maximum, and admission.c adapts it. */
+    /* The window begins at its maximum, and admission.c adapts it. */
     atomic_store(&calls->window, node->options.submit_max_commands);
 
     heap_init(&calls->deadlines);

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tracks the requests (calls) that the node is working on, and ends each with its result or at its deadline.
+/* Tracks the open calls, and ends each with its result or at its deadline.
  *
- * The error at the deadline depends on how far the call has come: its *stage* (enum waiter_stage in calls.h). A command
- * that was not yet proposed or forwarded to another node has certainly changed nothing, so it is refused. In later
- * stages it may still take effect, so its outcome is reported as unknown.
- *
- * Terms: a *call* is a request that the node's event loop carries out asynchronously. It is *open* from its start
- * until its on_done is called, and meanwhile waits in the list of its stage. A *command* is a call that writes; to
- * *propose* it is to append it to the Raft log of its *slot* (a shard). A *group* is this node's state for one slot. */
+ * The error at the deadline depends on how far the call has come: its *stage* (enum waiter_stage in calls.h). An open
+ * call waits in the list of its stage. A command that was not yet proposed or forwarded to another node has certainly
+ * changed nothing, so it is refused. In later stages it may still take effect, so its outcome is reported as
+ * unknown. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -73,8 +70,7 @@ static void stop_tracking(struct node *node, struct node_call *call)
         call->command = NULL;
     }
 
-    /* Admission control decides whether the node accepts more calls. Tell it whether this one was slow, and that it has
-     * ended. */
+    /* Tell admission control whether this call was slow, and that it has ended. */
     admission_note_latency(node, call);
     admission_release(node, call);
 }
@@ -135,7 +131,7 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
         node->publish_groups(node);
 
-    /* Before the event loop sleeps again, have it run the callback that wakes the threads whose calls have ended. */
+    /* Before the loop sleeps again, have it run the callback that wakes the threads whose calls have ended. */
     notifications_call_ended(node);
 
     /* This comes last, because on_done may free the call. */
@@ -170,17 +166,17 @@ static void end_at_deadline(struct node *node, struct node_call *call)
         return;
     case WAITER_NEW:
     case WAITER_LEADERLESS:
-    case WAITER_ASKED:    /* a read has asked the leader how far the log is committed */
-    case WAITER_TRANSFER: /* a transfer of the leadership waits until its target leads */
+    case WAITER_ASKED:
+    case WAITER_TRANSFER:
         waiter_finish(node, call, ERR_NO_LEADER, "no leader answered before the deadline");
         return;
-    case WAITER_UNCHECKED: /* the call waits for rows from the disk */
+    case WAITER_UNCHECKED:
         waiter_finish(node, call, ERR_BUSY, "the rows that the request needs were not read before the deadline");
         return;
-    case WAITER_PENDING: /* the call waits for other nodes, or for another module */
+    case WAITER_PENDING:
         waiter_finish(node, call, ERR_TIMEOUT, "the deadline passed");
         return;
-    case WAITER_APPLYING: /* a read waits for this replica to catch up */
+    case WAITER_APPLYING:
         waiter_finish(node, call, ERR_TOO_STALE, "the deadline passed");
         return;
     }

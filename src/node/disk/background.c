@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queues background jobs (slow work that must not run on the node's event loop), and passes them to threads. Also
- * measures how long reads of the store take, so that disk_watch can detect a slow disk. background.h describes the
- * interface.
+/* Queues background tasks, and passes them to the workers. Also measures how long reads of the store take, so that
+ * disk_watch can detect a slow disk.
  *
- * Terms: a *lane* is a thread that runs one job at a time. Each kind of job has its own lane, except reads, for
- * which there are many *read lanes*. A *watched thread* is a thread of another module whose reads are timed too
- * (node_watch_read_thread). Times are counted in *ticks*, the periods of the loop's timer. */
+ * A *watched thread* is a thread of another module whose reads are timed too (node_watch_read_thread). */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -13,13 +10,13 @@
 #include "node/state/node_state.h"
 
 struct background {
-    struct list waiting[NODE_BACKGROUND_READ + 1];              /* queued jobs, by lane; see queue_of */
+    struct list waiting[NODE_BACKGROUND_READ + 1];              /* queued tasks, by worker; see queue_of */
     struct node_background_job *running[NODE_BACKGROUND_LANES]; /* NULL: none */
     uint64_t tick;                                              /* number of calls of background_tick_reads */
     struct read_progress {
         atomic_uint reads;           /* incremented by the thread when a read of the store begins and when it ends */
         unsigned seen_reads;         /* `reads` at the last tick */
-        uint64_t last_progress_tick; /* when the lane's job began, or its last read ended */
+        uint64_t last_progress_tick; /* when the worker's task began, or its last read ended */
     } lanes[NODE_READ_LANES];
     struct watched_thread {
         struct read_progress progress;
@@ -44,7 +41,7 @@ bool background_is_idle(const struct node *node)
     return true;
 }
 
-/* Returns the state of a read lane. lane must be at least NODE_BACKGROUND_READ. */
+/* Returns the state of a read thread. lane must be at least NODE_BACKGROUND_READ. */
 static struct read_progress *progress_of_lane(const struct node *node, unsigned lane)
 {
     return &node->background->lanes[lane - NODE_BACKGROUND_READ];
@@ -90,15 +87,15 @@ struct background_reads background_tick_reads(struct node *node)
     struct background_reads ret = {0};
     uint64_t tick = ++node->background->tick, tick_ms = node->options.tick_ms;
 
-    /* Find the longest time without progress (hung_ms) and the age of the oldest job (oldest_ms) in the read lanes.
-     * Queued jobs can be skipped: they are newer than the running ones. */
+    /* Find the longest time without progress (hung_ms) and the age of the oldest task (oldest_ms) in the read threads.
+     * Queued tasks can be skipped: they are newer than the running ones. */
     for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
         const struct node_background_job *job = node->background->running[lane];
         if (job == NULL)
             continue;
 
         /* The store increments state->reads before and after each read. So if the value has changed since the last
-         * tick, the lane does not hang. */
+         * tick, the worker does not hang. */
         struct read_progress *state = progress_of_lane(node, lane);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
         if (reads != state->seen_reads)
@@ -114,13 +111,13 @@ struct background_reads background_tick_reads(struct node *node)
     return ret;
 }
 
-/* Returns the queue of a lane. All read lanes share one queue. */
+/* Returns the queue of a worker. All read threads share one queue. */
 static struct list *queue_of(struct node *node, enum node_background_lane lane)
 {
     return &node->background->waiting[MIN(lane, (enum node_background_lane)NODE_BACKGROUND_READ)];
 }
 
-/* Starts the first queued job on the lane, unless the lane is busy or its queue is empty. */
+/* Starts the first queued task on the worker, unless the worker is busy or its queue is empty. */
 static void start_next_job(struct node *node, enum node_background_lane lane)
 {
     struct list *item = list_first(queue_of(node, lane));
@@ -130,13 +127,13 @@ static void start_next_job(struct node *node, enum node_background_lane lane)
     list_remove(item);
     struct node_background_job *job = CONTAINER_OF(item, struct node_background_job, link);
 
-    /* Any read lane can take a job from the shared queue, so record which one did. */
+    /* Any read thread can take a task from the shared queue, so record which one did. */
     job->lane = lane;
     node->background->running[lane] = job;
     if (lane >= NODE_BACKGROUND_READ)
         progress_of_lane(node, lane)->last_progress_tick = node->background->tick; /* a hang is timed from now */
 
-    node->world.background_submit(node->world.arg, job); /* passes the job to the lane's thread */
+    node->world.background_submit(node->world.arg, job);
 }
 
 enum node_background_lane node_background_lane(const struct node_background_job *job)
@@ -160,9 +157,8 @@ void background_submit(struct node *node, struct node_background_job *job)
     list_init(&job->link);
     list_append(queue_of(node, job->lane), &job->link);
 
-    /* All lanes from NODE_BACKGROUND_READ on are read lanes, and share one queue. So for a read job, search all of them
-     * for a free lane, no matter which of them job->lane names. If all are busy, start_next_job does nothing, and the
-     * job stays queued. */
+    /* The read threads share one queue. So for a read, search all of them for a free one, no matter which of them
+     * job->lane names. If all are busy, start_next_job does nothing, and the task stays queued. */
     enum node_background_lane lane = MIN(job->lane, (enum node_background_lane)NODE_BACKGROUND_READ);
     if (lane == NODE_BACKGROUND_READ)
         while (lane + 1 < NODE_BACKGROUND_READ + background_read_lanes(node) && node->background->running[lane] != NULL)
@@ -172,7 +168,7 @@ void background_submit(struct node *node, struct node_background_job *job)
 
 bool background_cancel(struct node_background_job *job)
 {
-    /* A job leaves its queue when it starts, and its link is then empty. */
+    /* A task leaves its queue when it starts, and its link is then empty. */
     bool is_waiting = !list_is_empty(&job->link);
     list_remove(&job->link);
     return is_waiting;
@@ -180,7 +176,6 @@ bool background_cancel(struct node_background_job *job)
 
 void background_free(struct node *node)
 {
-    /* Each lane has a queue, except that all read lanes share the last one, waiting[NODE_BACKGROUND_READ]. */
     for (unsigned lane = 0; lane <= NODE_BACKGROUND_READ; lane++) {
         struct list *list = &node->background->waiting[lane];
         for (struct list *item = list_first(list); item != NULL; item = list_first(list)) {
@@ -194,7 +189,7 @@ void background_free(struct node *node)
 
 void node_background_run(struct node_background_job *job)
 {
-    /* On a read lane, let the store count this thread's reads, so that background_tick_reads sees the job's
+    /* On a read thread, let the store count this thread's reads, so that background_tick_reads sees the task's
      * progress. */
     store_count_reads(job->lane >= NODE_BACKGROUND_READ ? &progress_of_lane(job->node, job->lane)->reads : NULL);
     job->run(job);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs slow work, mostly reads of the store, outside the loop. Each background lane (driver.h) is a thread that runs
- * one piece of work at a time, in the order of submission. Such a piece is called a job here, but is unrelated to
- * /v1/jobs. Private to the module.
+/* Runs slow work, mostly reads of the store, outside the loop. A piece of such work is a *background task*. Each worker
+ * (driver.h) runs one task at a time, in the order of submission. Private to the module.
  *
  * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_BACKGROUND_H
@@ -17,18 +16,18 @@ struct node_background_job {
     uint64_t submitted_tick;
     enum node_background_lane lane;
     void (*run)(struct node_background_job *job);    /* Thread: background */
-    void (*done)(struct node_background_job *job);   /* called after run; may free the job */
+    void (*done)(struct node_background_job *job);   /* called after run; may free the task */
     void (*forget)(struct node_background_job *job); /* called instead of done if the node stops first */
 };
 
 void background_new(struct node *node);
-void background_free(struct node *node); /* calls `forget` for each queued job */
-/* Returns how many of the read lanes this node uses. */
+void background_free(struct node *node); /* calls `forget` for each queued task */
+/* Returns how many of the read threads this node uses. */
 uint32_t background_read_lanes(const struct node *node);
-/* Queues the job for its lane, and starts it if the lane is free. The job must stay allocated until job->done is
+/* Queues the task for its worker, and starts it if the worker is free. The task must stay allocated until job->done is
  * called, or job->forget if the node stops first. */
 void background_submit(struct node *node, struct node_background_job *job);
-/* Removes a job from its queue without calling any of its functions. Returns false if the job has already started. */
+/* Removes a task from its queue without calling any of its functions. Returns false if the task has already started. */
 bool background_cancel(struct node_background_job *job);
 bool background_is_idle(const struct node *node);
 
@@ -36,7 +35,7 @@ bool background_is_idle(const struct node *node);
  * counted in ticks, so they exclude pauses of the loop. */
 struct background_reads {
     uint64_t hung_ms;   /* the longest time since a busy thread last finished a read */
-    uint64_t oldest_ms; /* time since the oldest unfinished job was submitted */
+    uint64_t oldest_ms; /* time since the oldest unfinished task was submitted */
 };
 /* Measures how long reads are currently waiting for the disk, so that disk_watch can detect a slow disk. Call it
  * exactly once per tick, because it keeps time by counting its calls. */

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The node's event loop must not wait for the disk, so it collects its writes in a *job*, which the disk thread then
- * runs (disk_thread.c). This file builds the jobs, and detects a slow disk. A job has up to four parts, which are run
- * and reported in this order:
+/* Builds the disk batches, which the disk thread runs (disk_thread.c), and detects a slow disk. A batch has up to four
+ * *parts*, which are run and reported in this order:
  *
  *   INSTALL  Writes rows of installs, without a sync. The last rows of an install come before everything else.
  *   APPLY    Applies committed entries of many groups, without a sync. It is reported before WRITE begins, so that
  *            clients do not wait for that sync. An entry that needs a disk read is returned unapplied, with the
- *            later entries of its slot. These entries are *parked* until other threads have read the rows (reads.c).
- *   WRITE    Writes and syncs one batch for all groups (entries, hard states, log compactions), then writes the
+ *            later entries of its slot. These entries are parked until other threads have read the rows (reads.c).
+ *   WRITE    Writes and syncs one write batch for all groups (entries, hard states, log compactions), then writes the
  *            promise file. Votes and acknowledgements are sent only after this part.
  *   UPKEEP   Once a second: syncs the promise file, and checks the health and free space of the disk.
  *
@@ -16,11 +15,8 @@
  *
  * If a part fails, the node stops: a failed write is never retried (rule R18 in src/raft/README.md).
  *
- * Terms: there are two jobs; the node's event loop fills one (`filling`, the next job) while the disk thread runs
- * the other (`in_flight`). A *group* is this node's state for one slot (a shard), and its *core* is the Raft
- * algorithm. A *run* is a sequence of committed entries of one slot. A *task* is a callback that other code adds to
- * a job. An *install* replaces the rows of a replica with those of the leader. In a *race*, a leader compares how
- * soon it and its followers apply a parked entry; a node that keeps losing is *outrun*, and avoids leading. */
+ * There are two batches: the loop fills one (`filling`, the next batch) while the disk thread runs the other
+ * (`in_flight`). */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -64,7 +60,7 @@ enum node_disk_part node_disk_next(const struct node_disk_job *job)
     return job->part_to_run;
 }
 
-/* ---- one job --------------------------------------------------------------------------------- */
+/* ---- one batch ------------------------------------------------------------------------------ */
 
 static void job_init(struct node_disk_job *job, struct node *node)
 {
@@ -122,7 +118,7 @@ static void apply_release(struct node *node, struct disk_apply *apply)
     *apply = (struct disk_apply){0};
 }
 
-/* Frees all that the job owns. Its tasks must have been dropped before (disk_forget_tasks). */
+/* Frees all that the batch owns. Its tasks must have been dropped before (disk_forget_tasks). */
 static void job_release(struct node_disk_job *job)
 {
     disk_installed_clear(job);
@@ -165,7 +161,7 @@ void disk_free(struct node *node)
     free(node->disk);
 }
 
-/* ---- filling the next job -------------------------------------------------------------------- */
+/* ---- filling the next batch ----------------------------------------------------------------- */
 
 /* Appends an empty run for the slot. The result is valid until the next run is added. */
 static struct disk_run *add_run(struct disk_apply *apply, slot_id slot)
@@ -209,7 +205,7 @@ void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry e
     add_entry(destination_of_entries(node, run->slot), run, entry);
 }
 
-/* Returns the part WRITE of the next job, and marks it as having something to write. */
+/* Returns the part WRITE of the next batch, and marks it as having something to write. */
 static struct disk_write *schedule_write(struct node *node)
 {
     struct disk_write *write = &node->disk->filling->write;
@@ -252,16 +248,16 @@ void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task
     assert(task->run != NULL && task->done != NULL && task->forget != NULL);
     list_init(&task->link);
     if (part == NODE_DISK_WRITE) {
-        (void)schedule_write(node); /* so that the job gets a part WRITE */
+        (void)schedule_write(node); /* so that the batch gets a part WRITE */
         list_append(&node->disk->filling->write_tasks, &task->link);
     } else {
         list_append(&node->disk->filling->install_tasks, &task->link);
     }
 }
 
-/* Keeps the next disk job from applying the group's entries, because they have been parked, or because the replica's
- * state is about to be replaced. Removes the group's runs from the job, and releases the payloads of their entries. The
- * gaps in apply->entries are not closed, because the other runs refer to that array by position. */
+/* Keeps the next disk batch from applying the group's entries, because they have been parked, or because the replica's
+ * state is about to be replaced. Removes the group's runs from the batch, and releases the payloads of their entries.
+ * The gaps in apply->entries are not closed, because the other runs refer to that array by position. */
 static void drop_runs(struct group *group)
 {
     struct disk_apply *apply = &group->node->disk->filling->apply;
@@ -352,9 +348,9 @@ bool disk_is_parked(const struct group *group)
     return disk_parked(group)->runs_count > 0;
 }
 
-/* Appends the slot's entries in `from` to `to`. This is used to park the entries of a disk job while they wait for a
- * disk read, and to put them into the next job afterwards. Set only_unapplied if `from` is a finished job, to skip the
- * entries that the job has applied.
+/* Appends the slot's entries in `from` to `to`. This is used to park the entries of a disk batch while they wait for a
+ * disk read, and to put them into the next batch afterwards. Set only_unapplied if `from` is a finished batch, to skip
+ * the entries that the batch has applied.
  *
  * `to` takes over the payloads. The caller must remove the old runs from `from`. */
 static void copy_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool only_unapplied)
@@ -383,17 +379,17 @@ void disk_park(struct group *group, struct disk_apply *from)
     struct disk_apply *parked = disk_parked(group);
     assert(parked->runs_count == 0);
 
-    /* Keep the log order: first what the finished job has left, then what is already in the next job. */
+    /* Keep the log order: first what the finished batch has left, then what is already in the next batch. */
     copy_runs(from, parked, group->slot, /* only_unapplied */ true);
     copy_runs(&group->node->disk->filling->apply, parked, group->slot, /* only_unapplied */ false);
-    drop_runs(group); /* removes the originals from the next job */
+    drop_runs(group); /* removes the originals from the next batch */
     assert(parked->entries[0].index == group->applied + 1);
 
     /* Usually the first entry is parked because it needs rows that are not in the cache. Other threads then read the
      * rows, but the cache may evict them again before each retry. So count the attempts: after NODE_PARKINGS_MAX, the
      * disk thread reads the rows itself.
      *
-     * DISK_ENTRY_NOT_LOADED means that the job ran out of time before it had even read the entry from the Raft log.
+     * DISK_ENTRY_NOT_LOADED means that the batch ran out of time before it had even read the entry from the Raft log.
      * That does not count as an attempt. */
     bool lacked_rows = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
     parked->entries[0].parkings += lacked_rows;
@@ -414,9 +410,9 @@ bool disk_uses_state_machine(const struct node *node)
     return job != NULL && (job->part_to_report <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
 }
 
-/* ---- submitting a job ------------------------------------------------------------------------ */
+/* ---- submitting a batch --------------------------------------------------------------------- */
 
-/* Returns whether the batch must be written now. A batch that nothing waits for is delayed until an urgent write
+/* Returns whether the write batch must be written now. One that nothing waits for is delayed until an urgent write
  * joins it, for at most NODE_LAZY_SYNC_MS, or until the node stops. */
 static bool disk_write_is_due(const struct node *node)
 {
@@ -449,7 +445,7 @@ static struct disk_task *find_runnable_task(const struct list *tasks)
     return NULL;
 }
 
-/* Returns whether the next job has work that should begin now. */
+/* Returns whether the next batch has work that should begin now. */
 static bool next_job_is_due(const struct node *node)
 {
     const struct disk *disk = node->disk;
@@ -479,29 +475,28 @@ void disk_hand_over(struct node *node)
     if (disk->in_flight != NULL || node->is_failed || !next_job_is_due(node))
         return;
 
-    /* The two jobs alternate. The one that has just finished is empty, and is filled next. */
+    /* The two batches alternate. The one that has just finished is empty, and is filled next. */
     struct node_disk_job *job = disk->filling;
     struct node_disk_job *next_job = job == &disk->jobs[0] ? &disk->jobs[1] : &disk->jobs[0];
     assert(next_job->apply.runs_count == 0 && next_job->installed_count == 0);
     assert(list_is_empty(&next_job->install_tasks) && list_is_empty(&next_job->write_tasks));
 
-    /* A task that writes rows of an install takes milliseconds, during which the writes of all groups wait. So this job
-     * keeps at most one such task, and the others move to the next job. */
+    /* A task that writes rows of an install takes milliseconds, during which the writes of all groups wait. So this
+     * batch keeps at most one such task, and the others move to the next batch. */
     const struct disk_task *kept = find_runnable_task(&job->install_tasks);
     move_tasks(&job->install_tasks, &next_job->install_tasks, kept);
 
-    /* Decide which of the four parts the job has. */
     job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
     job->has_apply = job->apply.runs_count > 0;
     job->has_write = disk_write_is_due(node);
     job->has_upkeep = disk->upkeep_due;
 
-    /* job->installed lists the installs that this job completes. Their rows need the sync of the part WRITE, which the
-     * caller of disk_add_installed must have requested. */
+    /* job->installed lists the installs that this batch completes. Their rows need the sync of the part WRITE, which
+     * the caller of disk_add_installed must have requested. */
     assert(job->has_write || job->installed_count == 0);
 
-    /* Without the part WRITE, the job may still have collected writes that are not urgent. Pass them and their tasks on
-     * to the next job, in exchange for its empty batch. */
+    /* Without the part WRITE, the batch may still have collected writes that are not urgent. Pass them and their tasks
+     * on to the next batch, in exchange for its empty write batch. */
     if (!job->has_write) {
         struct disk_write write = job->write;
         job->write = next_job->write;
@@ -511,7 +506,7 @@ void disk_hand_over(struct node *node)
 
     disk->upkeep_due = false;
 
-    /* Begin with the first part that the job has. */
+    /* Begin with the first part that the batch has. */
     job->part_to_run = job->part_to_report = disk_part_from(job, NODE_DISK_INSTALL);
 
     disk->filling = next_job;
@@ -557,7 +552,7 @@ void disk_report(struct node *node)
         struct group *group = &node->groups[i];
         if (!group_is_alone(group)) {
             report_to_core(group, may_lead_now(node), space_free_mb(node));
-            group_mark_dirty(group); /* makes the event loop process the core's reaction */
+            group_mark_dirty(group);
             continue;
         }
 
@@ -575,7 +570,7 @@ void disk_discount_pause(struct node *node, uint64_t ms)
 {
     uint64_t age_ms = node->now_ms - node->disk->in_flight_since_ms;
 
-    /* Move the beginning of the job forward by the pause, but not past now. */
+    /* Move the beginning of the batch forward by the pause, but not past now. */
     node->disk->in_flight_since_ms += MIN(ms, age_ms);
 }
 
@@ -590,9 +585,8 @@ static bool has_peer_applied(const struct group *group, raft_index index)
     return false;
 }
 
-/* Chooses a log entry that is waiting for a disk read (a parked entry). watch_race then measures whether other nodes
- * apply this entry much sooner than this node. The slots take turns in providing the entry. Does nothing if no slot has
- * a suitable entry. */
+/* Chooses a parked entry for the next race. The slots take turns in providing the entry. Does nothing if no slot has a
+ * suitable entry. */
 static void begin_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -611,9 +605,8 @@ static void begin_race(struct node *node)
     }
 }
 
-/* Called when this node has lost a race: it has waited long for the disk reads of an entry that a follower applied
- * quickly. After NODE_RACES_LOST_MAX losses in close succession, raises the alarm slow_disk and sets is_outrun.
- * disk_watch then tells the Raft cores that other nodes should lead if they can. */
+/* Called when this node has lost a race. After NODE_RACES_LOST_MAX losses in close succession, raises the alarm
+ * slow_disk and sets is_outrun. disk_watch then tells the Raft cores that other nodes should lead if they can. */
 static void lose_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -677,8 +670,8 @@ static void watch_race(struct node *node)
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 
-/* Raises the alarm slow_disk when some work has waited too long for a disk read (a *late* read). oldest_ms is the
- * longest current wait. The node keeps leading its slots, because the other nodes may be just as slow.
+/* Raises the alarm slow_disk when some work has waited too long for a disk read. oldest_ms is the longest current
+ * wait. The node keeps leading its slots, because the other nodes may be just as slow.
  *
  * After NODE_READ_CALM_MS without late reads, ends the alarm. Also clears is_outrun, so that a node which has avoided
  * leading because it read more slowly than the others may lead again. */
@@ -725,10 +718,10 @@ static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
     }
 }
 
-/* Stops the node and returns true if the running disk job has made no progress for too long. */
+/* Stops the node and returns true if the running disk batch has made no progress for too long. */
 static bool fail_if_stuck(struct node *node, uint64_t job_age_ms)
 {
-    /* A job that still applies entries or reads rows is not stuck, however long it takes. What clients have stored
+    /* A batch that still applies entries or reads rows is not stuck, however long it takes. What clients have stored
      * decides the cost of both, and a restart would only have to repeat them. */
     unsigned reads = atomic_load_explicit(&node->disk->job_reads, memory_order_relaxed);
     bool has_read = reads != node->disk->seen_job_reads;
@@ -759,11 +752,9 @@ void disk_watch(struct node *node)
     if (node->disk->in_flight != NULL && fail_if_stuck(node, job_age_ms))
         return;
 
-    /* Other threads do the disk reads. reads.hung_ms is how long such a thread has been in a single read.
-     * reads.oldest_ms is the age of the oldest unfinished request to these threads, including its time in the queue. */
     struct background_reads reads = background_tick_reads(node);
 
-    /* The disk *hangs* while the running disk job or a single read takes too long. The node must not lead then. */
+    /* The disk hangs while the running disk batch or a single read takes too long. The node must not lead then. */
     bool write_hangs = job_age_ms > NODE_DISK_SLOW_MS;
     enum raft_may_lead may_lead_before = may_lead_now(node);
     node->disk->is_read_hanging = reads.hung_ms > NODE_READ_HUNG_MS;

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs for the disk thread; disk.c describes their parts. The disk thread runs one job while the loop fills the next
- * one. A committed entry whose rows are not in memory is *parked*: the entry and the later entries of its slot are set
- * aside until a prefetch has read the rows. A *slot* is a shard with its own Raft log. An *install* replaces the rows
- * of a replica with those of the leader. Private to the module.
+/* Disk batches, whose parts disk.c describes. The disk thread runs one batch while the loop fills the next one. Private
+ * to the module.
  *
  * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_DISK_H
@@ -54,12 +52,12 @@ struct disk_apply {
     bool reads_log; /* some entries must be read from the log on disk */
 };
 
-/* Identifies a write that a Raft core has requested. When the batch is synced, seq is reported to the core
+/* Identifies a write that a Raft core has requested. When the write batch is synced, seq is reported to the core
  * (raft_persisted). */
 struct disk_ticket {
     slot_id slot;
     uint64_t seq;
-    struct promise_row promise; /* what to record in the promise file once the batch is synced */
+    struct promise_row promise; /* what to record in the promise file once the write batch is synced */
     bool is_rewritten;          /* log entries were replaced, so the promised log position may have to be lowered */
 };
 
@@ -68,25 +66,25 @@ struct disk_compaction {
     raft_index to;
 };
 
-/* The last rows of an install. They are written before everything else in the job. */
+/* The last rows of an install. They are written before everything else in the batch. */
 struct disk_installed {
     slot_id slot;
     struct raft_pos target;
     struct store_batch *batch; /* owned */
 };
 
-/* One batch for all groups. */
+/* The part WRITE: one write batch for all groups. */
 struct disk_write {
     struct store_batch *batch;           /* owned */
     struct disk_ticket *tickets;         /* owned */
     struct disk_compaction *compactions; /* owned */
     uint32_t tickets_count, tickets_capacity, compactions_count, compactions_capacity;
-    bool wants_sync; /* a packet or a call waits for this batch */
+    bool wants_sync; /* a packet or a call waits for this write batch */
     /* disk_move_log: 1 + the slot whose entries are written again; 0: none */
     uint32_t moved_slot_plus_1;
     bool renews_log; /* disk_renew_log was called */
-    /* Replacing the log's files takes several jobs. The loop sets this flag to request the next step; the disk thread
-     * leaves it set if more steps remain */
+    /* Replacing the log's files takes several batches. The loop sets this flag to request the next step; the disk
+     * thread leaves it set if more steps remain */
     bool continues_renewal;
     uint64_t since_ms; /* when the first row was added; 0: nothing to write */
 };
@@ -97,7 +95,7 @@ struct disk_task {
     struct list link;
     slot_id slot;
     bool is_held; /* INSTALL: this task and the later tasks of its slot must not run yet */
-    /* Thread: disk. batch: for a WRITE task, the batch that is written next; otherwise NULL. An error stops the
+    /* Thread: disk. batch: for a WRITE task, the write batch that is written next; otherwise NULL. An error stops the
      * node. */
     enum err (*run)(struct disk_task *task, struct store_batch *batch, struct why *why);
     void (*done)(struct disk_task *task);   /* called on the loop after run */
@@ -111,7 +109,7 @@ struct node_disk_job {
     struct list install_tasks, write_tasks; /* struct disk_task */
     struct disk_installed *installed;       /* owned */
     uint32_t installed_count, installed_capacity;
-    /* Which parts the job has. Constant while the disk thread has the job */
+    /* Which parts the batch has. Constant while the disk thread has the batch */
     bool has_install, has_apply, has_write, has_upkeep;
     enum node_disk_part part_to_run;    /* NODE_DISK_PARTS: none is left. Thread: disk */
     enum node_disk_part part_to_report; /* the first part whose result the loop has not handled */
@@ -125,23 +123,23 @@ struct node_disk_job {
 /* node->disk */
 struct disk {
     struct node_disk_job jobs[2];
-    struct node_disk_job *filling;   /* the next job, which the loop is adding to */
-    struct node_disk_job *in_flight; /* the job that the disk thread is running; NULL: none */
+    struct node_disk_job *filling;   /* the next batch, which the loop is adding to */
+    struct node_disk_job *in_flight; /* the batch that the disk thread is running; NULL: none */
     struct disk_apply *parked;       /* owned array, by slot: committed entries that wait for a prefetch */
     /* When in_flight was submitted, when the disk last hung, and when reads were last late */
     uint64_t in_flight_since_ms, last_hang_ms, last_late_read_ms;
     atomic_bool has_applied;  /* set by the disk thread after each entry that it applies; cleared by disk_watch */
-    atomic_uint job_reads;    /* store_count_reads of the disk jobs */
+    atomic_uint job_reads;    /* store_count_reads of the disk batches */
     unsigned seen_job_reads;  /* by disk_watch */
     uint64_t progress_age_ms; /* the age of in_flight when disk_watch last saw it apply or read */
     uint64_t backlog_age_ms;  /* likewise for store_is_backlogged */
     bool is_hanging;          /* a write or a read is overdue now */
     bool is_read_hanging;     /* a read is overdue now */
     bool is_slow;             /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
-    bool upkeep_due;          /* the next job must have the part UPKEEP */
+    bool upkeep_due;          /* the next batch must have the part UPKEEP */
     bool has_late_read_alarm; /* slow_disk is raised because reads were late, or races were lost */
     bool is_outrun;           /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
-    struct race { /* a *race* compares how fast this node and its followers apply a parked entry (watch_race) */
+    struct race {             /* see watch_race */
         slot_id slot;
         raft_index index;    /* the entry; 0: no race is running */
         uint64_t age_ms;     /* how long the race has run, counted in ticks */
@@ -151,72 +149,72 @@ struct disk {
     uint64_t last_race_lost_ms, race_resume_ms; /* when the last race was lost; no race begins before race_resume_ms */
 };
 
-/* Creates node->disk, with two empty jobs. */
+/* Creates node->disk, with two empty batches. */
 void disk_new(struct node *node);
 /* Drops all unfinished tasks, and calls their `forget` callbacks. Call it before the owners of the tasks are freed, and
- * disk_free after that. No job may be running. */
+ * disk_free after that. No batch may be running. */
 void disk_forget_tasks(struct node *node);
 void disk_free(struct node *node);
 
-/* ---- filling the next job -------------------------------------------------------------------- */
-/* Adds an empty run to the next job, or behind the parked entries of the slot. */
+/* ---- filling the next batch ----------------------------------------------------------------- */
+/* Adds an empty run to the next batch, or behind the parked entries of the slot. */
 struct disk_run *disk_add_run(struct node *node, slot_id slot);
 /* Adds an entry to `run`, which must be the last run that was added. Takes ownership of the payload. */
 void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry entry);
-/* Adds a ticket to the next job: a note to tell a Raft core when its write is durable. Returns the ticket, zeroed, for
- * the caller to fill in. */
+/* Adds a ticket to the next batch. Returns the ticket, zeroed, for the caller to fill in. */
 struct disk_ticket *disk_add_ticket(struct node *node);
-/* Records that the next batch removes the slot's log entries through `to`. */
+/* Records that the next write batch removes the slot's log entries through `to`. */
 void disk_add_compaction(struct node *node, slot_id slot, raft_index to);
 /* Adds the last rows of an install, which brings the replica to the log position `target`. Takes ownership of batch.
- * The install's ticket must be added in the same turn of the loop, so that the same job syncs the rows. */
+ * The install's ticket must be added in the same turn of the loop, so that the same batch syncs the rows. */
 void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *batch);
-/* Adds a task to the INSTALL or WRITE part of the next job. A WRITE task adds its rows to the job's batch. Tasks of
+/* Adds a task to the INSTALL or WRITE part of the next batch. A WRITE task adds its rows to the write batch. Tasks of
  * one part run in the order they were added. */
 void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task *task);
 /* These functions drop the group's entries and INSTALL tasks that are not submitted yet. Call them when the
  * replica's state is about to be replaced. */
 void disk_drop_applies(struct group *group);
 void disk_drop_tasks(struct group *group);
-/* Returns the batch of the next job, and schedules its write. The caller must add a row. */
+/* Returns the write batch of the next disk batch, and schedules its write. The caller must add a row. */
 struct store_batch *disk_batch(struct node *node);
-void disk_want_sync(struct node *node);   /* makes the batch due at once, instead of after NODE_LAZY_SYNC_MS */
+void disk_want_sync(struct node *node);   /* makes the write due at once, instead of after NODE_LAZY_SYNC_MS */
 void disk_want_upkeep(struct node *node); /* schedules the part UPKEEP, which measures the free space */
-/* Writes the slot's log entries again at the end of the log, so that old log files can be deleted. One slot per job. */
+/* Writes the slot's log entries again at the end of the log, so that old log files can be deleted. One slot per
+ * batch. */
 void disk_move_log(struct node *node, slot_id slot);
-/* Starts to replace the files of the Raft log, so that no removed entry stays on disk. */
+/* Starts a *renewal*: replaces the files of the Raft log, so that no removed entry stays on disk. */
 void disk_renew_log(struct node *node);
-void disk_continue_renewal(struct node *node);  /* requests the next step of that replacement */
-bool disk_job_is_full(const struct node *node); /* true: the next job is full, so collect no more output of the cores */
+void disk_continue_renewal(struct node *node);  /* requests the next step of the renewal */
+bool disk_job_is_full(const struct node *node); /* true: collect no more output of the cores */
 
 /* ---- parked entries: committed, but waiting for a prefetch (reads.h) ------------------------- */
-/* Called when the finished job `from` has left some of the group's entries unapplied, because they need a disk read.
- * Parks these entries: sets them aside for a later attempt. Entries must be applied in log order, so the group's
- * entries that are already queued in the next job are parked too. */
+/* Called when the finished batch `from` has left some of the group's entries unapplied, because they need a disk read.
+ * Parks these entries. Entries must be applied in log order, so the group's entries that are already queued in the next
+ * batch are parked too. */
 void disk_park(struct group *group, struct disk_apply *from);
 struct disk_apply *disk_parked(const struct group *group); /* returns the parked entries, in log order */
 bool disk_is_parked(const struct group *group);
-void disk_resume(struct group *group); /* moves the parked entries to the next job */
+void disk_resume(struct group *group); /* moves the parked entries to the next batch */
 /* Returns whether the disk thread may be using the state machine (node->msg). If not, the loop may use node->msg until
  * disk_hand_over. */
 bool disk_uses_state_machine(const struct node *node);
 
-/* ---- submitting a job ------------------------------------------------------------------------ */
-/* Submits the filled job to the disk thread, unless the thread is busy or no work is due. */
+/* ---- submitting a batch --------------------------------------------------------------------- */
+/* Submits the filled batch to the disk thread, unless the thread is busy or no work is due. */
 void disk_hand_over(struct node *node);
-bool disk_is_idle(const struct node *node); /* no job is running, and no work is due */
-/* Returns the job's first part at or after `part`, or NODE_DISK_PARTS if there is none. */
+bool disk_is_idle(const struct node *node); /* no batch is running, and no work is due */
+/* Returns the batch's first part at or after `part`, or NODE_DISK_PARTS if there is none. */
 uint8_t disk_part_from(const struct node_disk_job *job, unsigned part);
-/* Each disk_*_clear function empties one part of a finished job, so that the job can be filled again. */
+/* Each disk_*_clear function empties one part of a finished batch, so that the batch can be filled again. */
 void disk_apply_clear(struct node *node, struct disk_apply *apply);
 void disk_write_clear(struct disk_write *write);
 void disk_installed_clear(struct node_disk_job *job);
 
 /* ---- detecting a slow disk ------------------------------------------------------------------- */
 /* Checks how long writes and reads are taking. Raises or ends the alarm slow_disk, and tells the Raft cores if that
- * changes whether this node may lead. Stops the node if a disk job is stuck. Call it at each tick. */
+ * changes whether this node may lead. Stops the node if a disk batch is stuck. Call it at each tick. */
 void disk_watch(struct node *node);
-/* Reports that the loop was paused for ms, so that this time is not blamed on the running disk job. */
+/* Reports that the loop was paused for ms, so that this time is not blamed on the running disk batch. */
 void disk_discount_pause(struct node *node, uint64_t ms);
 bool disk_is_slow(const struct node *node); /* whether a write or read has hung within NODE_DISK_CALM_MS */
 /* Reports to every Raft core whether this node may lead, and how much disk space is free. */

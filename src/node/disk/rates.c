@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes rate limits from the size of the store, and makes background jobs keep to them (rates.h). Two kinds of
- * work are limited: *checks*, which read all rows back to find damage, and *full copies*, which send all rows of a
- * slot (a shard) to another node. Sending a copy is also called an *install*. A *pace* is the rate limiter of one
- * job. */
+/* Computes rate limits from the size of the store, and makes background tasks keep to them (rates.h). */
 #include "node/disk/rates.h"
 
 #include "node/disk/space.h"
@@ -14,7 +11,7 @@ enum {
     COPY_MIN_BYTES_PER_S = 32 << 20,
     COMPRESSION = 4, /* assumed ratio of the size of rows to the size of their SST files */
     DAY_MS = 24 * 3600 * 1000,
-    BURST_US = 1000000 /* a job that has fallen behind may exceed its rate to make up for at most this much time */
+    BURST_US = 1000000 /* a task that has fallen behind may exceed its rate to make up for at most this much time */
 };
 
 /* Returns the bytes of rows per second that are needed to read the store within within_ms, but at least `least`. */
@@ -62,10 +59,10 @@ void pace_add(const struct node *node, struct pace *pace, uint64_t bytes, uint64
     uint64_t now_us = node_now_us(node);
     if (pace->due_us == 0) /* the first read */
         pace->due_us = now_us;
-    else if (pace->due_us + BURST_US < now_us) /* the job has fallen further behind than it may make up for */
+    else if (pace->due_us + BURST_US < now_us) /* the task has fallen further behind than it may make up for */
         pace->due_us = now_us - BURST_US;
 
-    /* The job may read again when the time that these bytes take at this rate has passed. */
+    /* The task may read again when the time that these bytes take at this rate has passed. */
     pace->due_us += bytes * 1000000 / rate;
 }
 

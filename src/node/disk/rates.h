@@ -14,14 +14,14 @@ uint64_t rate_for_copy(uint64_t store_bytes, uint32_t slots);
 uint64_t rate_of_checks(const struct node *node); /* rate_for_check for this node's store and options */
 uint64_t rate_of_copies(const struct node *node); /* the configured rate, else rate_for_copy. Thread: loop */
 
-/* A rate limiter for a background job. Initialize it with zeros. */
+/* A rate limiter for a background task. Initialize it with zeros. */
 struct pace {
-    uint64_t due_us; /* when the job may read again; 0: it has read nothing yet */
+    uint64_t due_us; /* when the task may read again; 0: it has read nothing yet */
 };
 /* Counts bytes that were read at this rate. The rate may differ from call to call. */
 void pace_add(const struct node *node, struct pace *pace, uint64_t bytes, uint64_t rate);
-/* Returns false if reading may continue. Otherwise sleeps briefly and returns true: call it again, unless the job
- * must end. */
+/* Returns false if reading may continue. Otherwise sleeps briefly and returns true: call it again, unless the task must
+ * end. */
 bool pace_wait(const struct node *node, const struct pace *pace);
 
 #endif

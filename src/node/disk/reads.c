@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Prefetches rows: brings the rows that a command needs into memory before the command is applied, so that neither
- * the node's event loop nor the disk thread blocks on a read. A prefetch repeats two steps:
+/* Prefetches rows (reads.h). A prefetch repeats two steps:
  *
  * 1. The loop makes the command's lookups without blocking on the disk (msg_look_ahead). The results stay in the
  *    caches of the state machine. The disk thread owns these caches while it applies entries or installs rows, so
@@ -10,10 +9,7 @@
  * The prefetch ends when step 1 finds everything, after an error, or after NODE_PREFETCH_ROUNDS rounds, because the
  * cache may be too small for all rows.
  *
- * Terms: a *group* is this node's state for one slot (a shard). A committed entry is *parked* if the disk thread has
- * left it unapplied because it needs a disk read. A prefetch is *held* while a caller has a pointer to it and waits
- * for its result. To *withhold* is to remove from a command the payloads that must not reach the Raft log, such as
- * those of blocked users. An *install* replaces the rows of a replica with those of the leader. */
+ * A prefetch is *held* while a caller has a pointer to it and waits for its result. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -46,7 +42,7 @@ struct read_job {
     struct node_background_job job;
     struct prefetch *prefetch;
     struct list link;       /* in prefetch->jobs */
-    uint32_t share, shares; /* this job reads part `share` (from 0) of `shares` parts */
+    uint32_t share, shares; /* this task reads part `share` (from 0) of `shares` parts */
     enum err err;
     struct why why;
 };
@@ -85,7 +81,7 @@ static void prefetch_free(struct prefetch *prefetch)
     free(prefetch);
 }
 
-/* Ends a prefetch that has no read job left. If parked entries have waited for it, moves them to the next disk job.
+/* Ends a prefetch that has no read task left. If parked entries have waited for it, moves them to the next disk batch.
  * Frees the prefetch, unless a caller still holds it; prefetch_release frees it then. */
 static void prefetch_end(struct prefetch *prefetch)
 {
@@ -130,9 +126,9 @@ void prefetch_release(struct prefetch *prefetch)
         return;
     }
 
-    /* Cancel the queued read jobs. Otherwise abandoned prefetches, each with its command, could pile up in memory while
-     * the disk is slow. A running job cannot be cancelled: if one remains, the prefetch ends and is freed later, when
-     * that job is done. */
+    /* Cancel the queued read tasks. Otherwise abandoned prefetches, each with its command, could pile up in memory
+     * while the disk is slow. A running task cannot be cancelled: if one remains, the prefetch ends and is freed later,
+     * when that task is done. */
     LIST_EACH (item, &prefetch->jobs) {
         struct read_job *read = CONTAINER_OF(item, struct read_job, link);
         if (background_cancel(&read->job))
@@ -178,7 +174,7 @@ static void read_job_run(struct node_background_job *job)
         return;
     }
 
-    /* The normal case: step 1 has listed the missing rows. Several jobs divide the list, so read this job's share. */
+    /* The normal case: step 1 has listed the missing rows. Several tasks divide the list, so read this task's share. */
     read_job->err = msg_read_missing(job->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
                                      &prefetch->missing, read_job->share, read_job->shares, &read_job->why);
 }
@@ -189,7 +185,7 @@ static void read_job_forget(struct node_background_job *job)
     read_job_free(CONTAINER_OF(job, struct read_job, job));
 }
 
-/* Called on the loop when a read job has finished. After the last job of a prefetch, decides how the prefetch goes
+/* Called on the loop when a read task has finished. After the last task of a prefetch, decides how the prefetch goes
  * on. */
 static void read_job_done(struct node_background_job *job)
 {
@@ -205,7 +201,7 @@ static void read_job_done(struct node_background_job *job)
         return;
 
     /* Step 2 is complete. Normally step 1 now runs again, to see whether more rows are missing. Two kinds of prefetch
-     * have no step 1, because a single job reads all their rows: one that runs a caller's own `read` function, and one
+     * have no step 1, because a single task reads all their rows: one that runs a caller's own `read` function, and one
      * that finds the payloads to withhold. */
     bool skips_step_1 = prefetch->read != NULL || prefetch->withholds;
     prefetch->rounds++;
@@ -216,10 +212,10 @@ static void read_job_done(struct node_background_job *job)
 }
 
 /* Has the read threads load a prefetch's rows from disk (step 2 at the top of this file). The rows listed in
- * prefetch->missing are divided among up to NODE_PREFETCH_SHARES parallel jobs.
+ * prefetch->missing are divided among up to NODE_PREFETCH_SHARES parallel tasks.
  *
  * Some prefetches have no such list, and load their rows by running a function that reads them (see read_job_run). Such
- * a prefetch gets one job. */
+ * a prefetch gets one task. */
 static void start_read_jobs(struct prefetch *prefetch)
 {
     struct node *node = prefetch->group->node;
@@ -256,8 +252,7 @@ static enum err try_lookups(struct group *group, const struct blob *command, str
     assert(!disk_uses_state_machine(node));
     if (node->is_failed)
         return OK;
-    /* Do not cache rows that an install is about to replace, or those of a replica that has stopped applying
-     * (halted). */
+    /* Do not cache rows that an install is about to replace, or those of a halted replica. */
     if (!replica_is_complete(group) || replica_is_halted(group))
         return OK;
 
@@ -417,7 +412,7 @@ void reads_for_parked(struct group *group)
     }
 }
 
-/* ---- periodic work: a *gate* postpones it until its rows are in memory ----------------------- */
+/* ---- periodic work: a gate postpones it until its rows are in memory ------------------------ */
 
 /* Runs on a read thread, for reads_are_ready: makes the reads that the periodic work will need. */
 static void gate_run(struct node_background_job *job)

@@ -24,8 +24,7 @@ bool reads_are_idle(const struct node *node);
 /* Reports a new log entry. If lookups have recently needed the disk, prefetches the entry's rows while it is
  * replicated. */
 void reads_for_new_entry(struct group *group, raft_index index, struct blob *command);
-/* Prefetches the rows of the group's parked entries: committed entries that wait for a disk read (disk.h). Calls
- * disk_resume when the first entry's rows are read. */
+/* Prefetches the rows of the group's parked entries. Calls disk_resume when the first entry's rows are read. */
 void reads_for_parked(struct group *group);
 
 /* Checks that the rows that a command needs are not damaged. The only voter of a slot calls this before it logs a

@@ -6,17 +6,15 @@
  * space_reserve (space.h). The arrays level_refusals and reserve_refusals say what the node refuses for each value.
  * Any value can follow any other.
  *
- * The ballast is a file that only takes up space. The node releases (removes) it when the free space falls below the
+ * The *ballast* is a file that only takes up space. The node releases (removes) it when the free space falls below the
  * hard limit, storage.hard_free_bytes, so that deletes can continue. The released space does not count when the free
  * space is compared with the limits. So releasing or creating the ballast never moves the node across a limit.
  *
  * One second of requests can fill a disk. So between two measurements, the node accepts log entries only up to a
  * fraction of the free space, called the *share*. It measures again as soon as half of the share is used.
  *
- * Other terms: an *append* is a command that stores messages. The free space is *low* below the soft limit,
- * storage.soft_free_bytes, and the disk is *full* below the hard limit. The *reserve* is a small amount that the
- * node may still write once the disk has no room to flush the store; a node that has used it up is *exhausted*, and
- * refuses deletes too. A *group* is this node's state for one slot (a shard with its own Raft log). */
+ * The free space is *low* below the soft limit, storage.soft_free_bytes, and the disk is *full* below the hard limit. A
+ * node that has used up its reserve (space.h) is *exhausted*, and refuses deletes too. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -202,8 +200,7 @@ bool space_is_exhausted_for(const struct group *group, uint8_t kind)
     return refuses(group->node, WORK_DELETES) || are_half_exhausted(group);
 }
 
-/* Whether a leader that refuses appends also refuses this command, which is a DELETE_JOB or a CONSUMER command. A
- * consumer is a registered reader of the changes, whose progress the cluster stores. */
+/* Whether a leader that refuses appends also refuses this command, which is a DELETE_JOB or a CONSUMER command. */
 static bool refuses_job_or_consumer(struct node *node, struct bytes encoded)
 {
     struct command command;
@@ -338,8 +335,7 @@ static bool needs_reserve(struct node *node, enum space_level level)
     return !store_has_space(node->store, /* bytes */ 0);
 }
 
-/* Returns how far the node has used up its reserve, the small amount that it may still write for deletes when the disk
- * is almost out of space. */
+/* Returns how far the node has used up its reserve. */
 static enum space_reserve measure_reserve(struct node *node, const struct space_measurement *measured)
 {
     struct space *space = node->space;
@@ -684,8 +680,7 @@ static const struct raft_packet *limit_if_full(struct group *group, const struct
         group->refused_index = 0;
         return packet;
     }
-    /* The leader offers a copy of the slot's rows (an install). Do not begin one without space; the leader will repeat
-     * the offer. */
+    /* Do not begin an install without space; the leader will repeat the offer. */
     if (packet->kind == RAFT_INSTALL && group->state != REPLICA_INSTALLING)
         return NULL;
     if (group->refused_index != 0 && packet->commit >= group->refused_index)

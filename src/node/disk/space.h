@@ -17,9 +17,9 @@ enum space_level {
     SPACE_LEVELS
 };
 
-/* The reserve is what a node may still write once the disk is too full for a flush of the store (store_has_space):
- * an eighth of the free space at that time, at most 1 MiB. The state is UNUSED at SPACE_ENOUGH, and while the
- * ballast file exists. Otherwise it does not depend on the level. */
+/* The *reserve* is what a node may still write once the disk is too full for a flush of the store (store_has_space): an
+ * eighth of the free space at that time, at most 1 MiB. The state is UNUSED at SPACE_ENOUGH, and while the ballast file
+ * exists. Otherwise it does not depend on the level. */
 enum space_reserve {
     RESERVE_UNUSED,
     RESERVE_IN_USE,    /* the disk has no space to flush the store's rows from memory to a table */
@@ -71,8 +71,7 @@ bool space_is_exhausted_for(const struct group *group, uint8_t kind);
 const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet,
                                       struct raft_packet *shortened);
 
-/* Between two measurements, a node accepts log entries only up to a fraction of the free space: its share. Returns
- * whether some of the share is left. If not, new entries must wait for the next measurement. */
+/* Returns whether some of the share (space.c) is left. If not, new entries must wait for the next measurement. */
 bool space_has_share(const struct node *node);
 /* Subtracts an accepted log entry from the share, and asks for a measurement once half of the share is used. Do not
  * call it for a refused entry: that entry is retried after each measurement, and so would cause measurements without

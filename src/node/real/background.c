@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A thread for slow work that must not run on the node's event loop. Each kind of work has its own thread, called a
- * *lane* (driver.h). The thread runs one job at a time, and wakes the loop when the job is done.
+/* The thread of one worker (driver.h). It runs one task at a time, and wakes the loop when the task is done.
  *
  * The thread has normal priority, because it takes RocksDB's mutex. With a low priority, a busy machine could starve
  * it while it holds that mutex, and the loop would have to wait. */
 #include "node/real/real.h"
 
-/* Waits for the next job. Returns NULL when the thread must end. */
+/* Waits for the next task. Returns NULL when the thread must end. */
 static struct node_background_job *wait_for_job(struct real_background *background)
 {
     mutex_lock(&background->lock);
@@ -19,7 +18,7 @@ static struct node_background_job *wait_for_job(struct real_background *backgrou
     return job;
 }
 
-/* The thread's main function: runs jobs until real_background_stop. */
+/* The thread's main function: runs tasks until real_background_stop. */
 static void background_thread_main(void *arg)
 {
     struct real_background *background = arg;
@@ -51,7 +50,7 @@ void real_background_submit(struct real_background *background, struct node_back
 
 bool real_background_take_done(struct real_background *background)
 {
-    /* Load first, because that is cheaper than an exchange, and the loop asks every lane in each turn. */
+    /* Load first, because that is cheaper than an exchange, and the loop asks every worker in each turn. */
     return atomic_load(&background->is_done) && atomic_exchange(&background->is_done, false);
 }
 

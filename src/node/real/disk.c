@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the node's writes to disk, either on a dedicated disk thread or on the thread of the node's event loop. The
- * writes come in batches, called jobs, which run one at a time. A job has several parts (enum node_disk_part), such as
- * writing the Raft log, or applying log entries to the database. Each finished part is reported to the loop.
+/* Runs the disk batches, one at a time, either on a dedicated disk thread or on the thread of the loop. Each finished
+ * part of a batch is reported to the loop.
  *
- * Normally the disk thread runs a job while the loop prepares the next job. On a machine with few processors the loop
- * runs short jobs itself, which is faster because no thread has to be woken (docs/performance.md). The option
+ * Normally the disk thread runs a batch while the loop prepares the next batch. On a machine with few processors the
+ * loop runs short batches itself, which is faster because no thread has to be woken (docs/performance.md). The option
  * storage.disk_jobs overrides this choice.
  *
- * The loop cannot answer other nodes during a sync. So after slow jobs, the disk thread runs all jobs for a while.
- * If the loop's thread hangs in a job, the disk thread runs the loop in its place until that job is done. So
+ * The loop cannot answer other nodes during a sync. So after slow batches, the disk thread runs all batches for a
+ * while. If the loop's thread hangs in a batch, the disk thread runs the loop in its place until that batch is done. So
  * timeouts and the detection of a slow disk work whichever thread hangs. */
 #include <string.h>
 
@@ -18,23 +17,23 @@
 
 enum {
     FEW_PROCESSORS = 4,
-    SHORT_US = 3000,        /* the loop runs jobs only while their parts take less than this on average */
+    SHORT_US = 3000,        /* the loop runs batches only while their parts take less than this on average */
     EXCESS_MAX_US = 250000, /* limit for excess_us, the sum of the times by which parts have exceeded SHORT_US */
-    SLOW_FOR_MS = 10000,    /* when excess_us passes EXCESS_MAX_US, the disk thread runs all jobs for this long */
+    SLOW_FOR_MS = 10000,    /* when excess_us passes EXCESS_MAX_US, the disk thread runs all batches for this long */
     STALLED_US = 500000,    /* a part that takes longer than this has stalled */
-    /* After a stall, the disk thread runs all jobs for this long instead of SLOW_FOR_MS. More stalls are likely, and
+    /* After a stall, the disk thread runs all batches for this long instead of SLOW_FOR_MS. More stalls are likely, and
      * each one on the loop's thread stops the loop until the disk thread takes over. */
     STALLED_FOR_MS = 300000,
     CHECK_MS = 500, /* interval at which the disk thread checks whether the loop hangs */
 };
 
-/* Called by the idle disk thread. If the loop's own thread hangs in a disk job, runs the event loop in its place
+/* Called by the idle disk thread. If the loop's own thread hangs in a disk batch, runs the event loop in its place
  * until that thread is back (take_loop_back). Call it under disk->lock, which it releases while it runs the loop. */
 static void take_loop_if_hanging(struct real_disk *disk)
 {
     struct real *real = disk->arg;
 
-    /* loop_part_since_ms is when the loop's thread began its current part of a job, or 0 if it runs none. */
+    /* loop_part_since_ms is when the loop's thread began its current part of a batch, or 0 if it runs none. */
     uint64_t since_ms = atomic_load(&disk->loop_part_since_ms);
     bool is_loop_hanging = since_ms != 0 && clock_mono_ms() - since_ms >= STALLED_US / 1000;
     if (!is_loop_hanging)
@@ -47,7 +46,7 @@ static void take_loop_if_hanging(struct real_disk *disk)
 
     mutex_unlock(&disk->lock);
 
-    /* The disk is slow, so keep jobs off the loop for a while. Then become the thread that may use the node, and run
+    /* The disk is slow, so keep batches off the loop for a while. Then become the thread that may use the node, and run
      * the loop until its own thread wants it back. */
     disk->avoid_loop_until_ms = clock_mono_ms() + STALLED_FOR_MS;
     node_claim_loop(real->node);
@@ -59,7 +58,7 @@ static void take_loop_if_hanging(struct real_disk *disk)
     cond_signal(&disk->changed);
 }
 
-/* Waits for the next job, and meanwhile checks whether the loop hangs. Returns NULL when the thread must end. */
+/* Waits for the next batch, and meanwhile checks whether the loop hangs. Returns NULL when the thread must end. */
 static struct node_disk_job *wait_for_job(struct real_disk *disk)
 {
     mutex_lock(&disk->lock);
@@ -74,7 +73,7 @@ static struct node_disk_job *wait_for_job(struct real_disk *disk)
     return job;
 }
 
-/* Reports the part that has just finished, then runs and reports the remaining parts of the job. has_more_parts: the
+/* Reports the part that has just finished, then runs and reports the remaining parts of the batch. has_more_parts: the
  * result of node_disk_run for the finished part. */
 static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool has_more_parts)
 {
@@ -87,7 +86,7 @@ static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool h
     }
 }
 
-/* The disk thread's main function: runs jobs until real_disk_stop. */
+/* The disk thread's main function: runs batches until real_disk_stop. */
 static void disk_thread_main(void *arg)
 {
     struct real_disk *disk = arg;
@@ -95,7 +94,7 @@ static void disk_thread_main(void *arg)
         finish_job(disk, job, node_disk_run(job));
 }
 
-/* Returns the event loop to its own thread. That thread calls this function after a disk job that took so long that
+/* Returns the event loop to its own thread. That thread calls this function after a disk batch that took so long that
  * the disk thread has begun to run the loop in its place (take_loop_if_hanging). */
 static void take_loop_back(struct real_disk *disk)
 {
@@ -117,7 +116,7 @@ static void take_loop_back(struct real_disk *disk)
     node_claim_loop(real->node);
 }
 
-/* Returns whether the loop should run short jobs itself. disk_jobs is the option storage.disk_jobs; with "auto", the
+/* Returns whether the loop should run short batches itself. disk_jobs is the option storage.disk_jobs; with "auto", the
  * number of processors decides. */
 static bool prefers_loop(const char *disk_jobs)
 {
@@ -136,8 +135,8 @@ enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*o
     return thread_start(&disk->thread, "lethe-disk", disk_thread_main, disk);
 }
 
-/* Returns whether the loop should run this job itself: it may do so in general, the job is short, and no job that it
- * ran was slow recently. */
+/* Returns whether the loop should run this batch itself: it may do so in general, the batch is short, and no batch that
+ * it ran was slow recently. */
 static bool should_run_on_loop(const struct real_disk *disk, const struct node_disk_job *job)
 {
     return disk->prefers_loop && node_disk_is_short(job) && clock_mono_ms() >= disk->avoid_loop_until_ms;
@@ -157,10 +156,10 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
     cond_signal(&disk->changed);
 }
 
-/* One slightly slow part should not move the jobs to the disk thread, but many should, and so should a very slow one.
- * So for each kind of part, excess_us sums up the time above SHORT_US (3 ms): a part of 10 ms adds 7 ms, and a part of
- * 1 ms takes 2 ms off. The jobs move when the sum exceeds EXCESS_MAX_US. They stay away longer if the part has
- * stalled. */
+/* One slightly slow part should not move the batches to the disk thread, but many should, and so should a very slow
+ * one. So for each kind of part, excess_us sums up the time above SHORT_US (3 ms): a part of 10 ms adds 7 ms, and a
+ * part of 1 ms takes 2 ms off. The batches move when the sum exceeds EXCESS_MAX_US. They stay away longer if the part
+ * has stalled. */
 void real_disk_record_duration(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms)
 {
     uint64_t *excess_us = &disk->excess_us[part];
@@ -209,7 +208,7 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
         uint64_t now_us = clock_mono_us();
         real_disk_record_duration(disk, part, now_us - began_us, now_us / 1000);
         if (node_disk_done(node, job))
-            real->disk_job = NULL; /* that was the last part, so no job is in progress */
+            real->disk_job = NULL; /* that was the last part, so no batch is in progress */
         if (has_more_parts)
             links_flush(real); /* send replies to other nodes now, because the next part may sync */
     }

@@ -1,14 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connects the node to src/net: passes network events to the node (the on_* callbacks), and implements the functions
- * of struct node_world that send (links_*; world.h describes them). Also stores the incarnation and start counter of
- * each peer. Thread: the node's event loop.
- *
- * Terms: a *peer* is another node, and a *link* is a connection to it. A *packet* is a Raft message, and a *frame*
- * is any other message. An *incarnation* is a random number that identifies a data directory. The *start counter*
- * (`boot`) says how often a node has started with that directory, and the *nonce* is a random value of one start;
- * they reveal an old copy of the directory. The *member table* lists the nodes of the cluster. A node is *blank* if
- * it belongs to no cluster yet. Two clusters are *relatives* if one descends from the other, or both from a third,
- * through restores from a backup. */
+/* Connects the node to src/net: passes network events to the node (the on_* callbacks), and implements the functions of
+ * struct node_world that send (links_*; world.h describes them). Also stores the incarnation and start counter of each
+ * peer. Thread: loop. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -86,7 +79,7 @@ static enum err load_stored_peer(struct real *real, struct net_member *member, s
 static void on_packet(const struct raft_packet *packet, void *arg)
 {
     struct real *real = arg;
-    real_watch_step(&real->watch); /* tells the watchdog that the loop makes progress */
+    real_watch_step(&real->watch);
     node_receive(real->node, packet);
 }
 
@@ -98,7 +91,7 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
     struct call_request request;
     struct call_response response;
     enum err err;
-    real_watch_step(&real->watch); /* tells the watchdog that the loop makes progress */
+    real_watch_step(&real->watch);
 
     if (kind == FRAME_REQUEST) {
         err = call_decode_request(body, &request, why);
@@ -152,8 +145,8 @@ static void on_relative(node_id peer, const struct cluster_identity *identity, s
     node_met_relative(real->node, peer, identity, standing);
 }
 
-/* Returns what this node says in a handshake about how far its cluster has come (its *standing*), in case the other
- * node belongs to a relative. */
+/* Returns what this node says in a handshake about the standing of its cluster, in case the other node belongs to a
+ * relative. */
 static struct cluster_standing get_standing(void *arg)
 {
     struct real *real = arg;
@@ -403,7 +396,6 @@ enum err links_start(struct real *real, const struct node_options *options, stru
         return err;
     }
 
-    /* TLS between the nodes is on if a certificate is configured. */
     const struct net_tls_files tls = {options->cluster_tls_authority, options->cluster_tls_certificate,
                                       options->cluster_tls_key, options->cluster_tls_revoked};
     net.tls = options->cluster_tls_certificate[0] != '\0' ? &tls : NULL;

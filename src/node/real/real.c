@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs a node of the cluster on the real operating system. The node's logic reaches clocks, files and sockets through
- * the callbacks in struct node_world (world.h), which the functions world_* here implement. node_start opens the store
- * and starts the threads. node_stop shuts the node down.
- *
- * Terms: the *loop* is the node's event loop, and a *turn* is one iteration of it. A *call* is a request that the
- * loop carries out. A *lane* is a thread for one kind of background job. The *ballast* is a file that only reserves
- * disk space; it is removed when the disk is full, so that deletes still work. A node is *drained* when it has
- * finished its calls and writes, and has handed over its leaderships. */
+/* Runs a node on the real operating system. The functions world_* implement struct node_world (world.h). node_start
+ * opens the store and starts the threads. node_stop shuts the node down. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -65,13 +59,13 @@ static void world_disk_submit(void *arg, struct node_disk_job *job)
 {
     struct real *real = arg;
 
-    /* Remember the job, so that real_turn can report its finished parts to the node. */
+    /* Remember the batch, so that real_turn can report its finished parts to the node. */
     real->disk_job = job;
     real_disk_submit(&real->disk, job);
 }
 
-/* Starts the thread of a background lane. Lanes must be started in ascending order. The thread names are in the
- * order of enum node_background_lane, and all read lanes share the last one. */
+/* Starts the thread of a worker. Workers must be started in ascending order. The thread names are in the order of enum
+ * node_background_lane, and all read threads share the last one. */
 static enum err real_start_lane(struct real *real, unsigned lane, struct why *why)
 {
     static const char *const names[] = {"lethe-back", "lethe-check", "lethe-compact", "lethe-flush", "lethe-rows"};
@@ -82,15 +76,15 @@ static enum err real_start_lane(struct real *real, unsigned lane, struct why *wh
     return OK;
 }
 
-/* Passes a background job to the thread of its lane. */
+/* Passes a background task to the thread of its worker. */
 static void world_background_submit(void *arg, struct node_background_job *job)
 {
     struct real *real = arg;
     enum node_background_lane lane = node_background_lane(job);
     struct why why;
 
-    /* The lanes below lanes_count have a thread. The others are lanes for disk reads, whose threads start on demand,
-     * because most nodes need only a few. The node always picks the lowest free one, so they start in order. */
+    /* The workers below lanes_count have a thread. The others are read threads, which start on demand, because most
+     * nodes need only a few. The node always picks the lowest free one, so they start in order. */
     assert(lane <= real->lanes_count);
     bool needs_thread = lane == real->lanes_count;
     if (needs_thread && real_start_lane(real, lane, &why) != OK) {
@@ -106,7 +100,7 @@ static void world_background_submit(void *arg, struct node_background_job *job)
 static bool world_pause_us(void *arg, uint64_t us)
 {
     (void)arg;
-    (void)usleep((useconds_t)us); /* if the sleep is interrupted, the job pauses again */
+    (void)usleep((useconds_t)us); /* if the sleep is interrupted, the task pauses again */
     return true;
 }
 
@@ -203,7 +197,7 @@ static bool real_advance_stop(struct real *real)
         real->calls_ended_ms = now_ms;
     }
 
-    /* Wait until the calls, the disk job and the background jobs have ended. Unless the node has failed, also wait
+    /* Wait until the calls, the disk batch and the background tasks have ended. Unless the node has failed, also wait
      * for the writes that are still due. */
     bool has_background_job = false;
     for (unsigned i = 0; i < real->lanes_count; i++)
@@ -217,10 +211,9 @@ static bool real_advance_stop(struct real *real)
     return real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS;
 }
 
-/* Tells the node what the disk thread and the lanes have finished since the last turn. */
+/* Tells the node what the disk thread and the workers have finished since the last turn. */
 static void report_finished_jobs(struct real *real)
 {
-    /* A disk job consists of parts, which are reported one by one. */
     struct node_disk_job *job = real->disk_job;
     for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--) {
         bool was_last_part = node_disk_done(real->node, job);
@@ -231,8 +224,8 @@ static void report_finished_jobs(struct real *real)
     for (unsigned i = 0; i < real->lanes_count; i++) {
         if (real_background_take_done(&real->background[i])) {
             struct node_background_job *done = real->background_jobs[i];
-            real->background_jobs[i] = NULL; /* first, because the node may submit the lane's next job below */
-            real_watch_step(&real->watch);   /* shows progress to the watchdog */
+            real->background_jobs[i] = NULL; /* first, because the node may submit the worker's next task below */
+            real_watch_step(&real->watch);
             node_background_done(real->node, done);
         }
     }
@@ -255,8 +248,9 @@ static uint64_t next_turn_ms(struct real *real)
     if (real->calls_ended_ms == 0)
         return MIN(stop_at_ms, next_ms);
 
-    /* The calls have ended. The loop runs for another REAL_LINGER_MS to send the last answers, or longer if a job is
-     * still running. Allow a sleep of at least REAL_STOP_POLL_MS, so that waiting for such a job is no busy loop. */
+    /* The calls have ended. The loop runs for another REAL_LINGER_MS to send the last answers, or longer if a disk
+     * batch or a task is still running. Allow a sleep of at least REAL_STOP_POLL_MS, so that waiting for it is no busy
+     * loop. */
     uint64_t end_ms = MAX(real->calls_ended_ms + REAL_LINGER_MS, now_ms + REAL_STOP_POLL_MS);
     return MIN(end_ms, next_ms);
 }
@@ -281,7 +275,7 @@ static uint64_t real_turn(void *arg)
     node_turn(real->node);
     real_watch_step(&real->watch);
 
-    /* If the turn has submitted a short disk job, run it on this thread, which saves waking the disk thread. Its
+    /* If the turn has submitted a short disk batch, run it on this thread, which saves waking the disk thread. Its
      * results need another turn at once. */
     bool did_job = real_disk_run_on_loop(&real->disk, real->node);
 
@@ -386,9 +380,9 @@ struct real_memory {
     uint64_t memtables, channels, blocks;
 };
 
-/* Divides storage.memory_bytes among RocksDB's write buffers (memtables), the cache of channels, and RocksDB's block
- * cache. Memtables get at most STORE_MEMTABLE_BYTES, because larger ones would slow down recovery from a crash, and
- * the purging of deleted messages from the files. */
+/* Divides storage.memory_bytes among RocksDB's memtables, the cache of channels, and RocksDB's block cache. Memtables
+ * get at most STORE_MEMTABLE_BYTES, because larger ones would slow down recovery from a crash, and the purging of
+ * deleted messages from the files. */
 static struct real_memory real_divide_memory(const struct node_options *options)
 {
     uint64_t bytes = MAX(options->memory_bytes, CONFIG_MEMORY_MIN_BYTES);
@@ -456,8 +450,8 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     return err;
 }
 
-/* The last step of a clean stop: syncs the promise file (the record of what this node has acknowledged), and flushes
- * the store. With all rows in SST files, the next start is quick and does not depend on RocksDB's write-ahead log. */
+/* The last step of a clean stop: syncs the promise file, and flushes the store. With all rows in SST files, the next
+ * start is quick and does not depend on RocksDB's write-ahead log. */
 static void real_save_store(struct real *real)
 {
     struct why why = {0};
@@ -470,7 +464,7 @@ static void real_save_store(struct real *real)
 /* Frees everything. The loop has ended, or never started. */
 static void real_free(struct real *real)
 {
-    /* Stop the threads first, because their jobs use the node and the store. */
+    /* Stop the threads first, because they use the node and the store. */
     real_watch_stop(&real->watch);
     real_disk_stop(&real->disk);
     for (unsigned i = 0; i < real->lanes_count; i++)
@@ -492,8 +486,7 @@ static void real_free(struct real *real)
     free(real);
 }
 
-/* Starts the threads of the background lanes. Of the many lanes for reads, starts only the first: the others start
- * when they are needed. */
+/* Starts the workers. Of the many read threads, starts only the first: the others start when they are needed. */
 static enum err real_start_background(struct real *real, struct why *why)
 {
     enum err err = OK;
@@ -527,8 +520,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         err = net_loop_new(real_turn, real, &real->loop, &step_why);
 
     if (err == OK) {
-        /* Create the message layer, which keeps channels and messages in the store, and then the node on top of
-         * both. */
+        /* Create the state machine, and then the node on top of it and the store. */
         real->msg = msg_new(&(struct msg_options){
             .store = real->store, .slot_count = options->slot_count, .memory_bytes = memory.channels});
         struct node_world world = real_world;

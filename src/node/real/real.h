@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The daemon's implementation of struct node_world (world.h): a thread for the loop, one for the disk, one for each
- * background lane, and connections to other nodes through src/net. Private to node/real. */
+ * worker, and connections to other nodes through src/net. Private to node/real. */
 #ifndef NODE_REAL_H
 #define NODE_REAL_H
 
@@ -37,22 +37,22 @@ void links_get_stats(void *arg, struct node_link_stats *ret); /* Thread: any */
 
 /* ---- disk.c: the disk thread ----------------------------------------------------------------- */
 
-/* To save a thread switch, the loop's thread runs short disk jobs itself. If it hangs in such a job, the disk thread
- * runs the event loop until the loop's thread is back. */
+/* To save a thread switch, the loop's thread runs short disk batches itself. If it hangs in such a batch, the disk
+ * thread runs the event loop until the loop's thread is back. */
 struct real_disk {
     struct thread thread;
     /* Thread: loop */
-    struct node_disk_job *loop_job;      /* the job that the loop will run itself after this turn; NULL: none */
+    struct node_disk_job *loop_job;      /* the batch that the loop will run itself after this turn; NULL: none */
     uint64_t excess_us[NODE_DISK_PARTS]; /* by how much recent parts on the loop were too slow */
-    uint64_t avoid_loop_until_ms;        /* until then, the disk thread runs all jobs */
+    uint64_t avoid_loop_until_ms;        /* until then, the disk thread runs all batches */
     bool prefers_loop;                   /* by the option storage.disk_jobs */
-    /* When the loop's thread began to run the current part of a job; 0: it runs none. Whichever thread resets this
-     * to 0 continues the event loop */
+    /* When the loop's thread began to run the current part of a batch; 0: it runs none. Whichever thread resets this to
+     * 0 continues the event loop */
     atomic_uint_fast64_t loop_part_since_ms;
-    atomic_bool is_loop_wanted_back; /* the loop's thread has finished the job in which it hung */
+    atomic_bool is_loop_wanted_back; /* the loop's thread has finished the batch in which it hung */
     bool has_left_loop;              /* under lock: the disk thread has stopped running the loop */
     struct mutex lock;
-    struct cond changed;        /* signalled when job, is_stopped or has_left_loop is set */
+    struct cond changed;        /* signalled when batch, is_stopped or has_left_loop is set */
     struct node_disk_job *job;  /* under lock; NULL: none */
     bool is_stopped;            /* under lock */
     atomic_uint parts_done;     /* parts that are completed, and not yet reported to the loop */
@@ -60,40 +60,40 @@ struct real_disk {
     void *arg;                  /* borrowed */
 };
 
-/* Starts the disk thread. disk_jobs: the value of the option storage.disk_jobs. on_part is called after each
- * finished part of a job, to wake the loop. */
+/* Starts the disk thread. disk_jobs: the value of the option storage.disk_jobs. on_part is called after each finished
+ * part of a batch, to wake the loop. */
 MUST_USE enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*on_part)(void *arg), void *arg);
-/* Passes the job to the disk thread, or keeps it for real_disk_run_on_loop if that is faster. Thread: loop */
+/* Passes the batch to the disk thread, or keeps it for real_disk_run_on_loop if that is faster. Thread: loop */
 void real_disk_submit(struct real_disk *disk, struct node_disk_job *job);
-/* Runs the job that real_disk_submit has left to the loop, and reports its parts to the node. Returns false if there
+/* Runs the batch that real_disk_submit has left to the loop, and reports its parts to the node. Returns false if there
  * was none. Thread: loop */
 bool real_disk_run_on_loop(struct real_disk *disk, struct node *node);
-/* Records how long a part of a job took on the loop. After slow parts, sets avoid_loop_until_ms, so that the disk
- * thread runs all jobs for a while. Thread: loop */
+/* Records how long a part of a batch took on the loop. After slow parts, sets avoid_loop_until_ms, so that the disk
+ * thread runs all batches for a while. Thread: loop */
 void real_disk_record_duration(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms);
 unsigned real_disk_take_done(struct real_disk *disk); /* returns and resets parts_done. Thread: loop */
-/* Waits for the running job and ends the thread. Does nothing if the thread was not started. */
+/* Waits for the running batch and ends the thread. Does nothing if the thread was not started. */
 void real_disk_stop(struct real_disk *disk);
 
-/* ---- background.c: the thread of one background lane ----------------------------------------- */
+/* ---- background.c: the thread of one worker ------------------------------------------------- */
 struct real_background {
     struct thread thread;
     struct mutex lock;
     struct cond has_job;
     struct node_background_job *job; /* under lock; NULL: none */
     bool is_stopped;                 /* under lock */
-    atomic_bool is_done;             /* the job has run, and the loop has not seen that yet */
+    atomic_bool is_done;             /* the task has run, and the loop has not seen that yet */
     void (*on_done)(void *arg);      /* Thread: background */
     void *arg;                       /* borrowed */
 };
 
-/* Starts the thread, under this name. on_done is called after each job, to wake the loop. */
+/* Starts the thread, under this name. on_done is called after each task, to wake the loop. */
 MUST_USE enum err real_background_start(struct real_background *background, const char *name,
                                         void (*on_done)(void *arg), void *arg);
-/* Passes a job to the thread, which must have none. Thread: loop */
+/* Passes a task to the thread, which must have none. Thread: loop */
 void real_background_submit(struct real_background *background, struct node_background_job *job);
 bool real_background_take_done(struct real_background *background); /* returns and resets is_done. Thread: loop */
-void real_background_stop(struct real_background *background);      /* waits for the job, and ends the thread */
+void real_background_stop(struct real_background *background);      /* waits for the task, and ends the thread */
 
 /* ---- watch.c: a watchdog that ends the process if the loop hangs ----------------------------- */
 enum { REAL_WATCH_MS = 1000 }; /* the loop wakes up at least this often */
@@ -126,10 +126,10 @@ struct real {
     struct real_disk disk;
     struct real_watch watch;
     struct real_background background[NODE_BACKGROUND_LANES];
-    unsigned lanes_count; /* number of lanes whose thread is started. Thread: loop */
-    /* The running job of each lane; NULL: none. Thread: loop */
+    unsigned lanes_count; /* number of workers whose thread is started. Thread: loop */
+    /* The running task of each worker; NULL: none. Thread: loop */
     struct node_background_job *background_jobs[NODE_BACKGROUND_LANES];
-    struct node_disk_job *disk_job;  /* the submitted disk job; NULL: none. Thread: loop */
+    struct node_disk_job *disk_job;  /* the submitted disk batch; NULL: none. Thread: loop */
     atomic_uint_fast64_t stop_at_ms; /* deadline that node_stop has set; 0: not stopping */
     bool is_claimed;                 /* the loop thread has started. Thread: loop */
     uint64_t calls_ended_ms;         /* when node_end_calls was called; 0: not yet. Thread: loop */

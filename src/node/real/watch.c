@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A watchdog thread that ends the process if the node's event loop makes no progress for NODE_DISK_STUCK_MS.
+/* A watchdog thread that ends the process if the loop makes no progress for NODE_DISK_STUCK_MS.
  *
  * The loop does some disk reads itself. If such a read hangs, only another thread can notice. So the loop increments a
  * counter (`steps`) at least once a second, even when it is idle, and the watchdog checks that the counter keeps
