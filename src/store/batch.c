@@ -3,22 +3,7 @@
  * encode rows (layout.c, record.c) into a batch, and the store_write* functions pass the batch to the engine and the
  * Raft log.
  *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *seq* is the number of a message in its channel.
- * - A *row* is a key with its value.
- * - A *family* is a kind of rows with a key space of its own.
- * - The *engine* is the key-value database under the store (engine.h).
- * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
- * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
- * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
- *   expire together.
- * - A *user row* says that a user has written in a channel.
- * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
- * - A *range tombstone* is RocksDB's mark that removes a whole range of keys.
- *
- * A record_*_encode function leaves the encoded value in batch->value, from where store_batch_put takes it. The
- * function needs the key because the value's checksum covers it. */
+ * A record_*_encode function leaves the encoded value in batch->value, from where store_batch_put takes it. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -178,8 +163,8 @@ static enum err write_rows(struct store *store, struct store_batch *batch, bool 
     flush_if_many_tombstones(store, batch);
 
     /* The next start must notice if the disk has lost synced rows. So record the number of the engine's last synced
-     * batch in a separate file, the promise file (promise.c). The next start checks that the engine has that batch.
-     * store->promise is NULL only while store_open replaces a lost promise file. */
+     * batch in the promise file. The next start checks that the engine has that batch. store->promise is NULL only
+     * while store_open replaces a lost promise file. */
     if (!sync || store->promise == NULL)
         return OK;
     return promise_write_synced_batch(store->promise, atomic_load(&store->engine->synced_batch), why);

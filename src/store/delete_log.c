@@ -1,22 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores and searches the history of deletes: the delete records, and two indexes on them. A *delete record* says which
- * messages one delete has removed from a channel, when and why. It is identified by its *log index*, the number of the
- * delete's entry in the Raft log of the channel's slot (shard). A *seq* is the number of a message in its channel.
+/* Stores and searches the delete log: the delete records, and two indexes on them. A record is identified by the log
+ * index of its delete.
  *
  * The first index lists the records of a channel. The second maps a seq to the records that delete it. The ranges of
  * different records can overlap in any way, so the second index divides each range into *blocks*: a block of *level*
  * n has 2^n seqs, and starts at a multiple of 2^n. A seq is in one block of each level, so a search needs at most
  * one seek per level. A range of one seq has one row, and a range of n seqs has about log2(n).
  *
- * A *note* (record_is_note) is the record of a request whose messages were already gone. It deletes no seq, and has
- * no blocks. It has one row in the second index under a hash of the request, so that a repetition of the request
- * finds it. A request's *demand* is what it has asked to delete, whether or not those messages still existed. */
+ * A note (record_is_note) deletes no seq, and has no blocks. It has one row in the second index under a hash of the
+ * request, so that a repetition of the request finds it. */
 #include "store/internal.h"
 
 /* LEVEL_MAX is the level of the largest blocks. LEVEL_OF_NOTES takes the place of the level in the row of a note. */
 enum { LEVEL_MAX = 62, LEVEL_OF_NOTES = LEVEL_MAX + 1 };
 
-/* Returns the hash of two little-endian numbers, with `hash` as its seed. */
 static uint64_t hash_pair(uint64_t hash, uint64_t first, uint64_t second)
 {
     uint8_t encoded[2 * sizeof(uint64_t)];
@@ -73,8 +70,8 @@ static int largest_level(uint64_t start, uint64_t count)
 static uint64_t visit_seq_index_rows(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
                                      void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
 {
-    /* A channel can be forgotten, which erases its name even from its delete records. The keys of the index contain the
-     * name, so the records of a forgotten channel are not indexed. */
+    /* Forgetting a channel erases its name even from its delete records. The keys of the index contain the name, so the
+     * records of a forgotten channel are not indexed. */
     bool is_forgotten = row->channel.id.len == 0;
     if (is_forgotten)
         return 0;

@@ -2,10 +2,7 @@
 /* The interface between the store and its storage engine, which provides a sorted key-value database, the files of
  * the Raft log, and the promise file. lethed uses RocksDB (rocks.c). Tests pass an in-memory engine to
  * store_open_on.
- * Thread: any; a batch and an iterator belong to one thread at a time.
- *
- * Terms: A *row* is a key with its value. A *table* is one of the engine's data files. The *promise file* records
- * what the node has acknowledged (promise.c). */
+ * Thread: any; a batch and an iterator belong to one thread at a time. */
 #ifndef STORE_ENGINE_H
 #define STORE_ENGINE_H
 

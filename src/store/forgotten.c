@@ -1,13 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Handles the one row that remains when a channel is removed together with its name (forgotten.h). The row keeps a new
- * channel of the same name from using the old message numbers again.
- *
- * Terms:
- * - A channel is *forgotten* when it has been removed together with its name. Its slot (shard) keeps one row with
- *   the channel's last seq (message number), under a *pseudonym*: a keyed hash of the name.
- * - A *demand* is what a delete request asks for: the messages up to a seq, and perhaps only those before a time.
- * - The *seal* (sealed_seq and sealed_ms) records up to which seq and time clients have asked to delete after the
- *   channel was forgotten. A restore from an older backup can undo deletes, but must not bring these messages back. */
+/* Reads and seals the one row that remains of a forgotten channel (forgotten.h). */
 #include "store/forgotten.h"
 
 #include "store/internal.h"
@@ -54,8 +46,7 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
     struct buf raw = BUF_INIT;
     struct row_deleted row = {0};
 
-    /* A forgotten channel has no row format of its own. It uses that of a range of deleted messages, from seq 1 to its
-     * last seq. The key of such a range has its first seq. */
+    /* The row is the deleted range from seq 1 on. */
     key_channel_seq(&key, slot, pseudonym, 1);
 
     enum err err =

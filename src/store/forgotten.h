@@ -3,11 +3,7 @@
  * name uses no seq again. The row is the deleted range from 1 to that seq. So digests, installs and backups cover it
  * like any other deleted range. Its key has a *pseudonym* in place of the name: 128 bits of a keyed SHA-256 hash. No
  * two names share a row. The pseudonym does not reveal the name, but whoever has the key can confirm a guess.
- * Thread: as store.h.
- *
- * Terms: A channel is *forgotten* when it has been removed together with its name. A *seq* is the number of a
- * message in its channel. A *deleted range* is a row that says that the seqs from A to B of a channel are deleted. A
- * *demand* is what a delete request asks for, and an *undo* is a restore that takes back deletes. */
+ * Thread: as store.h. */
 #ifndef STORE_FORGOTTEN_H
 #define STORE_FORGOTTEN_H
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private declarations of the store module: the structs behind the opaque types of store.h, and the functions that
- * the module's files call in each other. */
+/* Private declarations of the store module. */
 #ifndef STORE_INTERNAL_H
 #define STORE_INTERNAL_H
 
@@ -101,11 +100,11 @@ MUST_USE enum err promise_create(struct engine *engine, const struct store_ident
  *         ERR_LOG_TOO_SHORT   the file is damaged */
 MUST_USE enum err promise_open(struct engine *engine, const struct store_identity *identity,
                                struct promise **ret_promise, struct why *why);
-/* The "cover" says up to which point of the Raft log the promise file is known to record all acknowledgements. It
- * matters after a power cut, which can lose the unsynced end of the file. All zero: nothing is known. */
+/* The cover says up to which point of the Raft log the promise file is known to record all acknowledgements. It matters
+ * after a power cut, which can lose the unsynced end of the file. All zero: nothing is known. */
 struct promise_cover {
     uint64_t boot_id; /* the machine's boot id; while it is unchanged, no write to the file was lost */
-    /* a position in the Raft log's files: the promises for the writes up to it are synced; or COVER_WHOLE_LOG */
+    /* a file offset in the Raft log: the promises for the writes up to it are synced; or COVER_WHOLE_LOG */
     uint64_t place;
     bool was_behind; /* when the store was opened, a slot's log already lacked entries that the promise file records */
 };

@@ -1,21 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Iterators, which read a range of the store's rows one by one. Each has a lower and an upper bound, so it never scans
- * deleted rows outside its range. Decoded rows point into the memory of the engine. A row with a wrong checksum, or an
- * error of the engine, ends the iteration, and store_iter_done returns the error.
- *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *seq* is the number of a message in its channel.
- * - A *log index* is the number of an entry in a slot's Raft log.
- * - A *row* is a key with its value.
- * - A *family* is a kind of rows with a key space of its own.
- * - The *engine* is the key-value database under the store (engine.h).
- * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
- * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
- * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
- *   expire together.
- * - A *delete job* deletes the messages that match a selection, in many channels.
- * - A *user row* says that a user has written in a channel.
+/* Iterators, which read a range of the store's rows one by one.
  *
  * Adjacent deleted ranges are merged into one row. RocksDB keeps the removed rows for a while, and is slow to step
  * over them, so the iterators jump over long deleted ranges. The *known range* is one that the caller has announced
@@ -229,7 +213,6 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
     key_channel_seq(&iter->upper, slot, channel, to);
     key_just_after(&iter->upper);
 
-    /* The first store_iter_next seeks to iter->seek_seq. */
     iter->has_pending_seek = true;
     iter->seek_seq = descending ? to : from;
     return open_engine_iter(iter, snapshot, STORE_DELETED);
@@ -518,8 +501,7 @@ static void move_to_next_row(struct store_iter *iter)
     iter->has_pending_seek = false;
 }
 
-/* The delete log has an index that lists the delete records of each channel. Given a row of that index, this reads the
- * record that the row points to into the iterator. */
+/* Reads the delete record that a row of the index by channel points to into the iterator. */
 static enum err read_record_of_index_row(struct store_iter *iter, struct bytes key, struct bytes value)
 {
     struct bytes empty_value;

@@ -1,15 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores delete jobs, and maintains and reads their indexes (jobs.h). A slot keeps every job for weeks. The indexes
- * answer questions such as "which jobs are running?" without reading all jobs.
- *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *delete job* deletes the messages that match a selection, in many channels. Its row is identified by the *log
- *   index* of the Raft entry that began it, and changed_index is the log index of its last change.
- * - An *entry* is here a row of one of the indexes (enum job_index).
- * - A job *blocks* a user if that user's new messages are refused.
- * - A *purge* removes the bytes of deleted rows from the files. It is given ranges of keys, and a *purge marker* is
- *   a row that asks for one.
+/* Stores delete jobs, and maintains and reads their indexes (jobs.h). An *entry* is here a row of one of the indexes
+ * (enum job_index).
  *
  * Jobs and their indexes share the key space STORE_USERS with the rows about users. */
 #include "store/jobs.h"
@@ -43,8 +34,7 @@ static bool build_key_if_listed(uint32_t slot, const struct row_delete_job *row,
     if (row == NULL || !is_listed_in(row, index))
         return false;
 
-    /* Every key has a name, a number and the job's log index, and sorts in that order. An index that is not ordered by
-     * a name or by a number leaves the name empty or the number 0. */
+    /* Every key has a name, a number and the job's log index, and sorts in that order. */
     struct bytes name = index == JOB_INDEX_BLOCKING ? row->selection.from_uid : BYTES_NONE;
     uint64_t number = 0;
     if (index == JOB_INDEX_ID)
@@ -65,7 +55,6 @@ static void put_entry(struct store_batch *batch, const struct store_key *key, co
     buf_put_le64(&fields, job_id_hash(row->job));
     buf_put_u8(&fields, row->erases);
 
-    /* Wrap the fields with a version and a checksum. store_batch_put takes the value from batch->value. */
     record_opaque_encode(&batch->value, STORE_USERS, key_bytes(key), buf_bytes(&fields));
     store_batch_put(batch, STORE_USERS, key);
     buf_done(&fields);

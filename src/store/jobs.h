@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rows of delete jobs, and their indexes. A slot keeps every job for weeks, so no lookup may read all of them.
  * The indexes are derived from the rows: they are written with them, and are in no digest, install or backup.
- * Thread: as store.h.
- *
- * Terms: A *slot* is a shard of the channels, with a Raft log of its own. A *delete job* deletes the messages that
- * match a selection, in many channels. It *blocks* a user if that user's new messages are refused. A *log index* is
- * the number of an entry in a slot's Raft log. A *purge* removes the bytes of deleted rows from the files. */
+ * Thread: as store.h. */
 #ifndef STORE_JOBS_H
 #define STORE_JOBS_H
 

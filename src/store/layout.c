@@ -1,20 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds and parses the keys under which rows are stored in the key-value database. A key_* function builds a key in
- * *ret, and a key_*_parse function returns false for a malformed key. Numbers are big-endian (be16, be64), so that keys
- * sort by number. README.md has a table of the formats.
- *
- * Terms:
- * - A *family* is a kind of rows with a key space of its own.
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *seq* is the number of a message in its channel.
- * - A *log index* is the number of an entry in a slot's Raft log.
- * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
- * - *Blocks* are rows that index the delete log by seq: a block of *level* n stands for 2^n seqs (delete_log.c).
- * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
- *   expire together.
- * - A *delete job* deletes the messages that match a selection, in many channels.
- * - A *proof* says by when all nodes had purged a slot's deletes from their files.
- * - A *batch marker* is a row with the number of a write (rocks_wal.c). */
+/* Builds and parses the keys of rows (layout.h). README.md has a table of the formats. */
 #include "store/layout.h"
 
 #include <string.h>

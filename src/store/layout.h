@@ -82,8 +82,7 @@ void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct
 void key_dedup_channel(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel);
 void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generation);
 
-/* Parses the key of a dedup row. *ret_id is the hash that identifies the send (row_dedup_id). ret_channel->id points
- * into `key`. */
+/* *ret_id is the send's row_dedup_id. ret_channel->id points into `key`. */
 bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id);
 
 /* Keys of STORE_USERS. In a proof, `purged` is the log index up to which all nodes have purged the slot. */
@@ -96,8 +95,7 @@ void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_ui
  * builds the prefix that all users share. */
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid);
 
-/* Parses the key of a row that says that a user (from_uid) has written in a channel. *ret_from_uid and ret_channel->id
- * point into `key`. */
+/* *ret_from_uid and ret_channel->id point into `key`. */
 bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel);
 /* The prefix of one index of jobs (enum job_index), and an entry in it. An index that is not ordered by a name or by
  * a number has an empty name or the number 0. The indexes follow the slot's other rows. */

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Frees disk space before a start, by deleting the unfinished tables of interrupted flushes and compactions. It
  * writes nothing, so it works on a full disk. RocksDB would delete these tables too, but only after opening the
- * database for writing, which needs free space.
- *
- * Terms: A *table* is one of RocksDB's data files. It is *live* if RocksDB lists it as a part of the database. */
+ * database for writing, which needs free space. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

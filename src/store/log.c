@@ -6,15 +6,7 @@
  * because the rows of an install become durable before the log is reset. So at startup, reconcile_log adjusts each
  * slot's log to the applied position.
  *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own. Its *hard state* is its term, vote and commit
- *   index.
- * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
- * - The *base* of a log is the position just before its first entry.
- * - An entry is *lost* if it is within the log, but damaged or missing.
- * - An *install* copies a slot's rows to a replica that is too far behind to catch up from the Raft log.
- * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
- * - store->log is NULL if a read-only store has no Raft log. */
+ * store->log is NULL if a read-only store has no Raft log. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -175,10 +167,7 @@ enum log_repair {
 };
 
 /* Checks that the slot's log agrees with the last entry that was applied to the database. That entry is known to be
- * committed, so in a conflict the log is wrong. On success, sets *ret to:
- * - REPAIR_RESET (empty the log) if the log ends before the applied index, or has another term at that index.
- * - REPAIR_TRIM (remove the applied entries, which are no longer needed) if an applied entry is lost.
- * - REPAIR_NONE otherwise.
+ * committed, so in a conflict the log is wrong. On success, sets *ret to the repair that the log needs.
  *
  * The applied position must not be before the log's base. */
 static enum err choose_repair(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds,
@@ -213,9 +202,8 @@ static enum err choose_repair(struct store *store, uint32_t slot, const struct r
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Checks at startup that the slot's log agrees with its applied position. If it does not, adds a repair to the batch: a
- * reset, which empties the log, or a trim, which removes the applied entries. Fails if an entry that is still to be
- * applied is lost, unless accepts_loss is set. */
+/* Checks at startup that the slot's log agrees with its applied position. If it does not, adds a repair to the batch.
+ * Fails if an entry that is still to be applied is lost, unless accepts_loss is set. */
 static enum err reconcile_log(struct store *store, uint32_t slot, bool accepts_loss, struct store_batch *batch,
                               struct why *why)
 {
@@ -255,8 +243,7 @@ static enum err reconcile_log(struct store *store, uint32_t slot, bool accepts_l
 /* At startup, repairs each slot's log that disagrees with the slot's applied position, as it may after a crash. A
  * read-only store is repaired only in memory.
  *
- * Fails if an entry that is still to be applied is lost, unless accepts_loss is set. The caller sets accepts_loss if
- * other nodes have the data too, or if the store is read-only. */
+ * The caller sets accepts_loss if other nodes have the data too, or if the store is read-only. */
 static enum err reconcile_logs(struct store *store, bool accepts_loss, bool is_read_only, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);

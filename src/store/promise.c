@@ -2,20 +2,20 @@
 /* Reads and writes the promise file, with which a starting node detects that its disk has lost acknowledged data.
  *
  * A Raft log that has lost its last writes still has valid checksums, and just looks shorter. But a node that forgets
- * acknowledged entries or its vote violates Raft. So this separate file stores each slot's "promise": the term, the
- * vote and the highest acknowledged position. Each start compares the log with the promises. RocksDB's write-ahead log
- * can lose its end in the same way, so the file also has the number of the last batch that was synced to that log.
+ * acknowledged entries or its vote violates Raft. So this separate file stores each slot's promise: the term, the vote
+ * and the highest acknowledged position. Each start compares the log with the promises. RocksDB's write-ahead log can
+ * lose its end in the same way, so the file also has the number of the last batch that was synced to that log.
  *
- * The file has a header, and one page for every 16 slots. A page has three places in the file. Each place holds one
- * numbered version of the page, called a record. A write always goes to the place that has neither the newest nor
+ * The file has a header, and one page for every 16 slots. A page has three copies in the file. Each copy holds one
+ * numbered version of the page, called a record. A write always goes to the copy that has neither the newest nor
  * the last synced record, so a torn write damages neither: the last synced record survives a power cut, and the
  * newest survives a kill. At startup, the record with a correct CRC and the highest number is used.
  *
  *   header, 4096 bytes: "LETHEPRM", le32 version, le32 slot count, le64 incarnation,
  *                       le32 CRC32C of everything before it, zeros
- *   cover, at 3072: le64 boot id, le64 log position, u8 was behind, le32 CRC32C as below (struct promise_cover)
+ *   cover, at 3072: le64 boot id, le64 file offset, u8 was behind, le32 CRC32C as below (struct promise_cover)
  *   synced batch, at 3584: le64 number, le32 CRC32C as below
- *   place, 1024 bytes, at 4096 + (page * 3 + place) * 1024:
+ *   copy, 1024 bytes, at 4096 + (page * 3 + copy) * 1024:
  *                       le32 magic, le32 page, le64 number, 16 x (le64 term, vote, last index, last
  *                       term), le32 CRC32C of the incarnation and everything before it, zeros
  *
@@ -24,13 +24,8 @@
  * file never promises more than the log contains. If the file is damaged, nothing shows that the log is complete, so
  * the error is the same as for a log that has lost its end: ERR_LOG_TOO_SHORT.
  *
- * A power cut can lose the promises that are not synced yet, and a loss in the log could then go unnoticed. The field
- * "cover" has what the next start needs to judge that risk: see struct promise_cover and detect_hidden_loss.
- *
- * Terms: A *slot* is a shard of the channels, with a Raft log of its own. A *row* is here the promise of one slot.
- * The *incarnation* is a random number that identifies the data directory. The *cover* says up to which point of the
- * Raft log the promises are known to be synced. A page is *dirty* if its rows have changed since it was last written.
- * The *engine* does the I/O (engine.h). STORE_RESYNC_TEXT is the advice that ends an error message about lost data. */
+ * A power cut can lose the promises that are not synced yet, and a loss in the log could then go unnoticed. The cover
+ * has what the next start needs to judge that risk: see struct promise_cover and detect_hidden_loss. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -52,7 +47,7 @@ enum { HEAD_MAGIC_BYTES = sizeof(HEAD_MAGIC) - 1 };
 #define RECORD_NUMBER_MAX (UINT64_MAX / 2)
 
 struct page {
-    uint64_t record_numbers[PLACES];    /* of the record in each place; 0: no valid record */
+    uint64_t record_numbers[PLACES];    /* of the record in each copy; 0: no valid record */
     uint8_t newest_place, synced_place; /* of the newest record and of the last synced record */
     bool is_dirty;                      /* rows differ from the newest record */
 };
@@ -75,7 +70,7 @@ static uint32_t pages_of(uint32_t slot_count)
     return (slot_count + PAGE_SLOTS - 1) / PAGE_SLOTS;
 }
 
-/* Returns the offset in the file of one of a page's places. */
+/* Returns the offset in the file of one of a page's copies. */
 static uint64_t place_offset(uint32_t page, uint32_t place)
 {
     return HEAD_BYTES + ((uint64_t)page * PLACES + place) * PLACE_BYTES;
@@ -111,7 +106,7 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
     buf_put_le32(buf, crc_with_incarnation(incarnation, checksummed));
 }
 
-/* Decodes the record in one place of a page into `rows` (may be NULL), and returns the record's number. Returns 0
+/* Decodes the record in one copy of a page into `rows` (may be NULL), and returns the record's number. Returns 0
  * and leaves `rows` unchanged if the record is invalid. */
 static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t page, struct promise_row *rows)
 {
@@ -206,7 +201,7 @@ enum err promise_create(struct engine *engine, const struct store_identity *iden
     struct buf file = BUF_INIT;
     encode_head(&file, identity);
 
-    /* The first place of each page gets record 1, which promises nothing. The other two places are zeros. */
+    /* The first copy of each page gets record 1, which promises nothing. The other two copies are zeros. */
     for (uint32_t page = 0; page < pages_of(identity->slot_count); page++) {
         encode_record(&file, identity->incarnation, page, 1, rows);
         pad_with_zeros(&file, place_offset(page + 1, 0));
@@ -217,7 +212,7 @@ enum err promise_create(struct engine *engine, const struct store_identity *iden
     return err;
 }
 
-/* Loads the rows of a page from the newest valid record of its three places. */
+/* Loads the rows of a page from the newest valid record of its three copies. */
 static enum err load_page(struct promise *promise, struct bytes file, uint32_t page_index, struct why *why)
 {
     struct page *page = &promise->pages[page_index];
@@ -246,7 +241,7 @@ static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation
     struct promise_cover cover;
     struct reader reader = reader_of(bytes_of(file.data + COVER_AT, COVER_BYTES + CRC_BYTES));
     cover.boot_id = reader_le64(&reader);
-    cover.place = reader_le64(&reader); /* a position in the Raft log, not a place of a page */
+    cover.place = reader_le64(&reader); /* in the Raft log */
     cover.was_behind = reader_u8(&reader) != 0;
 
     uint32_t crc = crc_with_incarnation(incarnation, bytes_of(file.data + COVER_AT, COVER_BYTES));
@@ -262,7 +257,7 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
 {
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, cover.boot_id);
-    buf_put_le64(&buf, cover.place); /* a position in the Raft log, not a place of a page */
+    buf_put_le64(&buf, cover.place); /* in the Raft log */
     buf_put_u8(&buf, cover.was_behind);
     buf_put_le32(&buf, crc_with_incarnation(promise->incarnation, buf_bytes(&buf)));
 
@@ -441,7 +436,7 @@ static enum err write_page(struct promise *promise, uint32_t page_index, struct 
     buf_clear(&promise->write_buffer);
     encode_record(&promise->write_buffer, promise->incarnation, page_index, record_number,
                   &promise->rows[page_index * PAGE_SLOTS]);
-    FAILPOINT("promise.page"); /* tests can inject a fault here */
+    FAILPOINT("promise.page");
     enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&promise->write_buffer),
                                                        place_offset(page_index, place), why);
     if (err != OK)
@@ -480,7 +475,7 @@ enum err promise_sync(struct promise *promise, struct why *why)
 
     enum err err = promise->engine->ops->sync_promise(promise->engine, why);
 
-    /* The record that was the newest of its page before the sync is now durable. Make its place the synced_place, which
+    /* The record that was the newest of its page before the sync is now durable. Make its copy the synced_place, which
      * write_page never overwrites. But the lock was released during the sync, so another thread may have put a new,
      * unsynced record there. In that case the old synced_place still has a durable record, and stays. */
     mutex_lock(&promise->lock);

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads proofs (proofs.h). A *proof* is a row that says by when all nodes had purged the deletes of a
- * slot (shard) up to some index of its Raft log. To *purge* is to remove the bytes of deleted messages from the
- * files. The *scope* says whether a proof is about all deletes, or only about the urgent ones, the erasures. */
+/* Writes and reads proofs (proofs.h). */
 #include "store/proofs.h"
 
 #include "store/internal.h"

@@ -1,19 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A deleted row stays in the database's files until they are rewritten, which a purge forces. This file does the
- * bookkeeping: it records which purges are needed and which are done, and collects the key ranges that a purge must
- * cover. rocks_purge.c rewrites the files.
- *
- * Terms: A *purge* removes the bytes of deleted rows from the files. A *marker* is a log index and a time, stored
- * for one slot (shard). It says either up to which entry of the Raft log the slot must be purged, or up to which it
- * has been. A *row* is a key with its value. A *family* is a kind of rows with a key space of its own. An *engine
- * key* is a key as RocksDB stores it: one byte for the family, then the key. */
+/* The bookkeeping of purges. This file records which purges are needed and which are done, and collects the key ranges
+ * that a purge must cover. rocks_purge.c rewrites the files. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
 #include "store/internal.h"
 
-/* Appends the marker to `buf`, and returns the contents of `buf`. */
 static struct bytes encode_marker(struct row_purge_marker marker, struct buf *buf)
 {
     buf_put_le64(buf, marker.log_index);
@@ -67,7 +60,7 @@ void store_put_purged(struct store_batch *batch, uint32_t slot, enum store_slot_
     buf_done(&buf);
 }
 
-/* Allocates the engine key for `key` in this family. The caller frees its data. */
+/* Allocates `key` as the engine stores it, after the byte of its family. The caller frees its data. */
 static struct bytes make_engine_key(uint8_t family, struct bytes key)
 {
     uint8_t *data = alloc(1 + key.len);

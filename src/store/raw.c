@@ -1,21 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements raw.h: converts between encoded rows and struct store_row, and iterates over encoded rows in key order.
- * Installs use these functions to copy a slot from one node to another.
- *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *row* is a key with its value.
- * - A *family* is a kind of rows with a key space of its own.
- * - An *install* copies a slot's rows to a replica that is too far behind to catch up from the Raft log.
- * - A *seq* is the number of a message in its channel.
- * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
- * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
- * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
- * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
- *   expire together.
- * - A *delete job* deletes the messages that match a selection, in many channels.
- * - A *user row* says that a user has written in a channel.
- * - A *proof* says by when all nodes had purged a slot's deletes from their files. */
+/* Implements raw.h: converts between encoded rows and struct store_row, and iterates over encoded rows in key order. */
 #include "store/raw.h"
 
 #include <stdlib.h>
@@ -49,7 +33,6 @@ bool store_is_replicated_key(uint64_t key)
 /* Decodes a slot value. Only those that are equal on all replicas are valid, because an install copies no others. */
 static enum err decode_slot_value(struct bytes key, struct bytes value, struct store_row *ret)
 {
-    /* The key is: u8 kind of row, be16 slot, u8 enum store_slot_key. */
     if (key.len != SLOT_VALUE_KEY_BYTES)
         return ERR_CORRUPT;
     ret->slot = (uint32_t)key.data[1] << 8 | key.data[2];
@@ -294,9 +277,8 @@ struct store_raw {
     struct store_key lower, upper;
 };
 
-/* Sets [raw->lower, raw->upper) to the keys that `range` selects. Some families also contain index rows, which only
- * serve to find other rows. The bounds exclude the indexes that the receiver of an install builds itself. Sets raw->err
- * if range->after is too long. */
+/* Sets [raw->lower, raw->upper) to the keys that `range` selects. The bounds exclude the indexes that the receiver of
+ * an install builds itself. Sets raw->err if range->after is too long. */
 static void set_bounds(struct store_raw *raw, const struct store_raw_range *range)
 {
     if (range->channel != NULL) {

@@ -2,19 +2,7 @@
 /* Reads single rows from this node's database, and creates snapshots of it. A thread can also forbid its own reads
  * to wait for the disk (store_forbid_waiting), or have them counted (store_count_reads). Scans are in iter.c.
  *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *seq* is the number of a message in its channel.
- * - A *row* is a key with its value.
- * - A *family* is a kind of rows with a key space of its own.
- * - The *engine* is the key-value database under the store (engine.h).
- * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
- * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
- * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
- * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
- * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
- *   expire together.
- * - A *snapshot* is a fixed view of the rows; NULL stands for the newest state. The pointers in a returned row point
+ * The pointers in a returned row point
  *   into the caller's struct store_value. */
 #include <stdlib.h>
 #include <string.h>
@@ -77,7 +65,6 @@ bool store_forbid_waiting(bool is_forbidden)
 {
     bool was_forbidden = no_wait_section != 0;
 
-    /* Each call that forbids waiting begins a section with a new number. 0 means that the thread may wait. */
     no_wait_section = is_forbidden ? ++sections_count : 0;
     would_have_waited = false;
     return was_forbidden;
@@ -327,9 +314,9 @@ static enum err find_at_or_before(struct store *store, const struct store_snapsh
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family, key_bytes(&lower),
                                              key_bytes(&upper), /* is_scan */ false);
 
-    /* iter_last can be slow if there is no row between the bounds: RocksDB then steps backwards over the tombstones
-     * (markers of deleted rows) of all earlier channels. Messages can leave very many tombstones. So for messages,
-     * first check with iter_first that there is a row. */
+    /* iter_last can be slow if there is no row between the bounds: RocksDB then steps backwards over the tombstones of
+     * all earlier channels. Messages can leave very many tombstones. So for messages, first check with iter_first that
+     * there is a row. */
     bool may_have_row = true;
     if (family == STORE_MESSAGES) {
         ops->iter_first(iter);

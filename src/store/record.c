@@ -1,21 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the values of rows (record.h). A value is a version byte, the fields, and a checksum that also
- * covers the family and the key. Each kind of row has one *_fields function, which describes its fields for both
- * directions: a struct codec either writes the fields or reads them (base/codec.h), and codec_check rejects invalid
- * input when reading. A value does not repeat what its key contains, and an absent optional field of a message takes
- * one bit.
- *
- * Terms:
- * - A *row* is a key with its value.
- * - A *family* is a kind of rows with a key space of its own.
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *seq* is the number of a message in its channel.
- * - A *log index* is the number of an entry in a slot's Raft log.
- * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
- * - A *delete record* says what one delete has removed, when and why.
- * - A *delete job* deletes the messages that match a selection, in many channels.
- * - An *opaque* value is bytes that the store does not interpret.
- * - rows.h describes the fields of all rows. */
+/* Encodes and decodes the values of rows (record.h). Each kind of row has one *_fields function, which describes its
+ * fields for both directions: a struct codec either writes the fields or reads them (base/codec.h), and codec_check
+ * rejects invalid input when reading. A value does not repeat what its key contains, and an absent optional field of a
+ * message takes one bit. */
 #include "store/record.h"
 
 #include <string.h>
@@ -54,7 +41,6 @@ void record_seal(struct buf *value, enum store_family family, struct bytes key)
     buf_put_le32(value, row_crc(family, key, buf_bytes(value)));
 }
 
-/* Begins a new value, with its version. */
 static void begin_value(struct buf *value)
 {
     buf_clear(value);
@@ -94,7 +80,6 @@ static void totals_fields(struct codec *codec, struct totals *totals)
 }
 
 /* ---- default ---------------------------------------------------------------------------------- */
-/* The row that says to which cluster and node the data directory belongs, and which format it has. */
 static void identity_fields(struct codec *codec, void *row)
 {
     struct store_identity *identity = row;
@@ -118,8 +103,7 @@ enum err record_identity_decode(struct bytes key, struct bytes value, struct sto
     return ret->format == STORE_FORMAT ? err : ERR_WRONG_FORMAT;
 }
 
-/* Encodes or decodes the row that records the node's starts. It has their count (`boot`), and then a nonce, a random
- * id, for each of the latest starts. */
+/* The start counter (`boot`), and then the nonce of each of the latest starts. */
 static void boot_fields(struct codec *codec, void *row)
 {
     struct store_identity *identity = row;
@@ -148,7 +132,6 @@ enum err record_boot_decode(struct bytes key, struct bytes value, struct store_i
     return decode_row(STORE_DEFAULT, key, value, boot_fields, ret);
 }
 
-/* The last start of another node that this node has seen. */
 static void peer_fields(struct codec *codec, void *row)
 {
     struct row_peer *peer = row;
@@ -167,7 +150,6 @@ enum err record_peer_decode(struct bytes key, struct bytes value, struct row_pee
 }
 
 /* ---- slots ------------------------------------------------------------------------------------ */
-/* The last Raft entry that a slot has applied, and the hash of the slot's state after it. */
 static void applied_fields(struct codec *codec, void *row)
 {
     struct row_applied *applied = row;
@@ -289,7 +271,6 @@ enum err record_message_decode(struct bytes key, struct bytes value, struct row_
 }
 
 /* ---- channels --------------------------------------------------------------------------------- */
-/* The row that each channel has besides its messages, with its counters and settings. */
 static void channel_fields(struct codec *codec, void *row)
 {
     struct row_channel *channel = row;
@@ -299,8 +280,6 @@ static void channel_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &channel->edited_count, &channel->import_position.time_ms, &channel->import_position.count);
     CODEC_NUMBERS(codec, &channel->first_deleted_end, &channel->longest_deleted.start, &channel->longest_deleted.end);
 
-    /* Removing a channel's name from all rows ("forgetting" it) can take several commands. These fields say where the
-     * next command continues. */
     struct forget_progress *forgotten = &channel->forgotten;
     CODEC_NUMBERS(codec, &forgotten->record_index, &forgotten->generation, &forgotten->id.low, &forgotten->id.high);
     codec_block(codec, &channel->skipped, SIZE_MAX);
@@ -387,8 +366,7 @@ static void delete_record_fields(struct codec *codec, void *arg)
     codec_u8(codec, &row->channel.type, UINT8_MAX);
     codec_block(codec, &row->channel.id, CHANNEL_ID_MAX_BYTES);
 
-    /* The id is the channel's name, and is empty if that name has been erased. The record then has `trace` instead,
-     * which identifies the channel by a number. */
+    /* The record of a forgotten channel has an empty id, and `trace` instead. */
     if (row->channel.id.len == 0)
         codec_trace(codec, &row->trace);
 
@@ -448,14 +426,12 @@ enum err record_dedup_decode(struct bytes key, struct bytes value, struct row_de
 }
 
 /* ---- users ------------------------------------------------------------------------------------ */
-/* The row that says that a user has written in a channel. It is *idle* while the user has no message left there. */
 static void user_channel_fields(struct codec *codec, void *row)
 {
     struct row_user_channel *user_channel = row;
     CODEC_NUMBERS(codec, &user_channel->log_index, &user_channel->first_seq);
 
-    /* idle_index is the log index at which is_idle last changed, or 0 if the row was never idle. In that case both
-     * fields are left out. So the decoder expects them only if bytes are left. */
+    /* Both fields are left out if the row was never idle. So the decoder expects them only if bytes are left. */
     bool was_ever_idle;
     if (codec_is_reading(codec)) {
         was_ever_idle = reader_left(&codec->in) > 0;
@@ -482,7 +458,7 @@ enum err record_user_channel_decode(struct bytes key, struct bytes value, struct
     return decode_row(STORE_USERS, key, value, user_channel_fields, ret);
 }
 
-/* The row that says by when all nodes had purged a slot's deletes. Its scope and its purged index are in the key. */
+/* A proof's scope and purged index are in the key. */
 static void proof_fields(struct codec *codec, void *row)
 {
     struct row_proof *proof = row;
@@ -514,9 +490,7 @@ static bool are_users_valid(struct bytes users)
     return true;
 }
 
-/* Encodes or decodes the row of a delete job: what it selects, who has asked for it, and how far it has come. struct
- * row_delete_job (rows.h) explains each field. The last argument of codec_u8 is the highest valid value, and that of
- * codec_block the greatest valid length. */
+/* The last argument of codec_u8 is the highest valid value, and that of codec_block the greatest valid length. */
 static void delete_job_fields(struct codec *codec, void *row)
 {
     struct row_delete_job *job = row;
@@ -553,8 +527,8 @@ static void delete_job_fields(struct codec *codec, void *row)
      * "edit". */
     codec_check(codec, !delete_is_edit(&job->origin));
 
-    /* from_uid lists the users whose messages the job deletes. If the job also blocks (refuses) new messages, it has a
-     * single user, so the whole list must be no longer than one name. */
+    /* from_uid lists the users whose messages the job deletes. If the job also blocks new messages, it has a single
+     * user, so the whole list must be no longer than one name. */
     codec_check(codec, are_users_valid(job->selection.from_uid));
     codec_check(codec, !job->blocks || job->selection.from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES);
 }

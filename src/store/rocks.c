@@ -1,32 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements the storage engine, the key-value database that holds the rows of a node (engine.h), with the C API of
- * RocksDB 7.8 or 9.10.
+/* Implements engine.h with the C API of RocksDB 7.8 or 9.10.
  *
  * RocksDB returns errors as text, which only this file converts to codes:
  * - `Corruption` while opening becomes ERR_LOG_TOO_SHORT: the node has lost data, and needs a new copy.
  * - `Corruption` in a read becomes ERR_CORRUPT.
  * - Any error of a write becomes ERR_DISK_FAILED. The written data may or may not be there after the next open.
  *
- * The delete log is the column family `delete_log`, and all other rows are in `default`. Every batch goes through the
- * write-ahead log, which makes it atomic across both (rocks_wal.c).
- *
  * These features must not be used: DeleteFilesInRange (deleted keys can return), WriteBatchWithIndex (ignores range
  * deletes), merge, ingestion, insert hints.
  *
- * Terms:
- * - The static rocks_* functions implement the members of struct engine_ops with the same names, which engine.h
- *   describes.
- * - A *row* is a key with its value.
- * - The *delete log* has a row for each past delete.
- * - A *family* is a kind of rows with a key space of its own.
- * - A *table* is one of RocksDB's data files.
- * - A *flush* writes the rows in memory to a new table.
- * - A *compaction* merges tables, and drops removed rows.
- * - The *block cache* keeps parts of tables in memory.
- * - A *purge* removes the bytes of deleted rows from the files.
- * - The *promise file* records what the node has acknowledged (promise.c).
- * - A thread that *must not wait* (store_forbid_waiting) reads only the block cache while the disk is slow.
- * - The file `damage` exists once a damaged table was found, and keeps compactions off. */
+ * The static rocks_* functions implement the members of struct engine_ops with the same names. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -138,7 +121,6 @@ static const char *chars_of_key(const struct rocks_key *key)
     return (const char *)key->data;
 }
 
-/* Returns the handle of the column family that has the rows of `family`. */
 static rocksdb_column_family_handle_t *handle_of(struct engine *engine, enum store_family family)
 {
     return rocks_of(engine)->handles[rocks_column_family_of(family)];
@@ -321,7 +303,6 @@ static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bo
     }
 }
 
-/* Writes a batch atomically. Once a write has failed, its result is unknown, so all later writes are refused. */
 static enum err rocks_write(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -385,8 +366,8 @@ static rocksdb_readoptions_t *restrict_to_cache(rocksdb_readoptions_t *options)
     return options;
 }
 
-/* Reads the value of one key into *ret. While the disk is slow, a thread that must not wait reads only the block cache,
- * and gets ERR_WOULD_WAIT if that is not enough. */
+/* While the disk is slow, a thread that must not wait reads only the block cache, and gets ERR_WOULD_WAIT if that is
+ * not enough. */
 static enum err rocks_get(struct engine *engine, const struct engine_snapshot *snapshot, enum store_family family,
                           struct bytes key, struct buf *ret)
 {
@@ -404,8 +385,6 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     disable_perf_counters_once();
     rocks_key(&full_key, family, key);
 
-    /* Count the blocks that the read uses, for the cache statistics and to detect a slow disk. engine_begin_read and
-     * engine_end_read let other threads see a read that hangs. */
     struct sample sample = begin_counting_blocks(/* is_lookup */ true);
     engine_begin_read();
     rocksdb_pinnableslice_t *found =
@@ -446,8 +425,6 @@ static rocksdb_readoptions_t *iter_options_new(const struct rocks_iter *it, cons
     return options;
 }
 
-/* Opens an iterator over the family's keys in [lower, upper). With is_scan, the blocks that it reads are not added to
- * the block cache. */
 static struct engine_iter *rocks_iter_new(struct engine *engine, const struct engine_snapshot *snapshot,
                                           enum store_family family, struct bytes lower, struct bytes upper,
                                           bool is_scan)
@@ -466,9 +443,7 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     it->options = iter_options_new(it, snapshot, is_scan);
     it->raw = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
 
-    /* If the disk is slow right now and this thread must not wait, open a second iterator, which reads only the block
-     * cache. iter_move tries each move on this probe first. If the probe lacks a block, the move fails with
-     * ERR_WOULD_WAIT instead of blocking on the disk. */
+    /* If the disk is slow right now and this thread must not wait, iter_move tries each move on a probe first. */
     it->cache_probe = NULL;
     if (rocks_must_use_cache_only(rocks)) {
         it->cache_probe_options = restrict_to_cache(iter_options_new(it, snapshot, is_scan));
@@ -552,8 +527,8 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
     struct rocks_iter *it = iter_of(iter);
 
     /* Find out whether the move would wait for a slow disk. If the disk was already slow when the iterator was opened,
-     * there is a cache_probe: a second iterator that reads only the block cache. A move that succeeds on it needs no
-     * file. If the disk has become slow since then, there is no probe, so assume that the move would wait. */
+     * there is a cache_probe. A move that succeeds on it needs no file. If the disk has become slow since then, there
+     * is no probe, so assume that the move would wait. */
     if (it->err == OK && it->cache_probe != NULL) {
         move_raw_iter(it->cache_probe, move, seek_key);
         it->err = iter_error(it, it->cache_probe);
@@ -561,8 +536,7 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
         it->err = engine_would_wait();
     }
 
-    /* Make the real move. The sample measures its use of the cache. The two engine_* calls mark its beginning and its
-     * end, so that other threads can see a read that hangs. */
+    /* Make the real move. */
     if (it->err == OK) {
         struct sample sample = begin_counting_blocks(/* is_lookup */ !is_step(move));
         engine_begin_read();
@@ -688,8 +662,7 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
      * Rows that arrive between the starts of the two flushes can therefore keep a file on disk. The delete log is quick
      * to flush, so it goes first, which keeps this gap short.
      *
-     * A FAILPOINT lets a test crash the process. Skip it in the temporary database of the startup self-test
-     * (is_scratch), because the tests aim at the real database. */
+     * Skip the FAILPOINT in the scratch database of the self-test, because the tests aim at the real database. */
     if (!rocks->is_scratch)
         FAILPOINT("store.flush");
     err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
@@ -834,7 +807,6 @@ static bool rocks_is_backlogged(struct engine *engine)
     return has_many_files && rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
 }
 
-/* Fills in the metrics that the engine knows. Those that need a look at each file are set only with visits_files. */
 static void rocks_stats(struct engine *engine, bool visits_files, struct store_stats *ret)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -1014,8 +986,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     rocks->cache_bytes = options->block_cache_bytes;
     rocks->is_read_only = options->read_only;
 
-    /* A self-test (options->test_purge) checks that a purge really removes bytes from the files. It uses a temporary
-     * database, which gets the same sizes as this one. */
+    /* The scratch database of the self-test gets the same sizes as this one. */
     rocks->scratch_options = (struct store_options){.block_cache_bytes = options->block_cache_bytes,
                                                     .memtable_bytes = options->memtable_bytes,
                                                     .max_background_jobs = options->max_background_jobs};

@@ -1,16 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private declarations of the RocksDB engine, shared by rocks*.c and leftovers.c. The rest of the store uses the
- * engine through engine.h.
- *
- * Terms:
- * - A *row* is a key with its value.
- * - A *family* is a kind of rows with a key space of its own.
- * - A *table* is one of RocksDB's data files.
- * - A *column family* (`cf`) is a part of the database with tables of its own: one has the delete log, the other all
- *   remaining rows.
- * - A *flush* writes the rows in memory to a new table.
- * - A *purge* removes the bytes of deleted rows from the files.
- * - A *cut* truncates the write-ahead log, so that it ends with a given batch. */
+ * engine through engine.h. */
 #ifndef STORE_ROCKS_H
 #define STORE_ROCKS_H
 
@@ -32,7 +22,7 @@ struct rocks_space {
     bool is_auto_compaction_on[ROCKS_COLUMN_FAMILIES]; /* guarded by `options_lock` */
 };
 
-/* Where the write-ahead log is to end (rocks_wal_files.c). */
+/* A *cut* truncates the write-ahead log, so that it ends with a given batch (rocks_wal_files.c). */
 struct rocks_wal_cut {
     struct file_names files;  /* the paths of all its files, oldest first */
     size_t last_file;         /* the index of the last file that keeps anything; later ones become empty */
@@ -192,7 +182,7 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
                        const char *const *values);
 /* Switches automatic compactions on if no table is damaged and the disk has enough space, and off otherwise. */
 void rocks_update_auto_compactions(struct rocks *rocks);
-/* Returns whether `bytes` are free in addition to the reserve: the disk space that store_keep_free protects. */
+/* Returns whether `bytes` are free in addition to the reserve (store_keep_free). */
 bool rocks_has_space(struct rocks *rocks, uint64_t bytes);
 enum err rocks_fail_no_space(struct why *why); /* sets why, and returns ERR_DISK_FULL */
 /* Like rocks_has_space, for new rows of this size. Also counts their second copy (log and table), a flush, and a
@@ -220,8 +210,7 @@ static inline bool rocks_span_is_empty(const struct rocks_span *span)
     return span->last.len == 0;
 }
 void rocks_span_include(struct rocks_span *span, struct bytes key); /* widens the span. The key is not empty */
-/* What a search for garbage has found: for removed rows, old versions and tombstones in tables. Zero it before the
- * first search. */
+/* What a search for garbage has found. Zero it before the first search. */
 struct rocks_garbage {
     struct rocks_span keys; /* around all garbage */
     /* Around the pieces of range tombstones that are newer than the purge's snapshot, and whose bounds may be keys of
@@ -280,8 +269,7 @@ void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks);
 /* Records that a thread has slept for took_us in a read of a file. */
 void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us);
 
-/* Implements store_purge (store.h), which erases the bytes of removed rows from the files. The caller repeats the call
- * until *ret_kept is NULL. Until then, *ret_kept names the reason why old files still exist. See rocks_purge.c. */
+/* Implements store_purge (rocks_purge.c). */
 MUST_USE enum err rocks_purge(struct engine *engine, struct store_purge *purge, const char **ret_kept, struct why *why);
 
 #endif

@@ -1,23 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Searches RocksDB's data files for deleted data, so that a purge knows which keys it still has to compact. RocksDB
- * keeps the bytes of a deleted row until a compaction rewrites the file.
+/* Searches the tables for deleted data, so that a purge knows which keys it still has to compact.
  *
  * *Garbage* is data that is still in a table, but that reads had stopped returning when the purge began: removed rows,
- * old versions of replaced rows, and tombstones. A tombstone counts because its key can contain a name. The search
- * reads from a snapshot taken when the purge began, so later writes add no garbage. Keys that were found free of
- * garbage therefore need no second search, even if the tables change.
+ * old versions of replaced rows, and tombstones. A tombstone counts because its key can contain the name of a channel
+ * or a user. The search reads from a snapshot taken when the purge began, so later writes add no garbage. Keys that
+ * were found free of garbage therefore need no second search, even if the tables change.
  *
  * The search also reports some range tombstones that were written later, because RocksDB can copy a removed key into
- * them. collect_range_tombstone has an example.
- *
- * Terms:
- * - A *purge* removes the bytes of deleted rows from the files.
- * - A *table* is one of RocksDB's data files.
- * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys.
- * - A *name* is the id of a channel or a user, which a purge must remove too.
- * - A *span* is the keys from a first to a last one. *Later* means written after the purge took its snapshot, whose
- *   sequence number is purge->snapshot_sequence.
- * - The first byte of each key is its *family*: the kind of row. */
+ * them. collect_range_tombstone has an example. */
 #include <stdlib.h>
 
 #include "base/map.h"

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tunes RocksDB either for cheap writes or for cheap *purges*, which remove the bytes of deleted rows from the files.
- * The tuning decides what a purge costs, but not whether it is complete.
+/* Tunes RocksDB either for cheap writes or for cheap purges. The tuning decides what a purge costs, but not whether it
+ * is complete.
  *
- * RocksDB keeps its data files (*tables*) in *levels*. Flushed tables enter level 0, and compactions merge them into
- * the levels below. A flushed table spans all keys. So each purge merges level 0 with the whole level below it, the
- * *base level*, and then rewrites the tables with the purged keys in each further level. There are two sets of sizes:
+ * A flushed table spans all keys. So each purge merges level 0 with the whole level below it, the base level, and then
+ * rewrites the tables with the purged keys in each further level. There are two sets of sizes:
  *
  *   for writes   A large base level, and few levels. New rows are rewritten least often.
  *   for purges   A base level of a few megabytes, and therefore more levels. A table that a compaction writes may

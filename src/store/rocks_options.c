@@ -3,11 +3,6 @@
  * in the C API. A test compares that string with the OPTIONS file of an open store. Sizes and objects (cache,
  * filter) use setters.
  *
- * Terms: A *table* is one of RocksDB's data files, and a *memtable* has the rows that are in no table yet. A *flush*
- * writes a memtable to a table in level 0, and *compactions* merge tables into the levels below. The MANIFEST is the
- * file that lists the tables. A *purge* removes the bytes of deleted rows from the files. The first byte of each key is
- * its *family*: the kind of row.
- *
  * The reasons for the less obvious settings:
  *
  * wal_recovery_mode: when RocksDB finds a damaged record in its write-ahead log, it drops this record and all later
@@ -84,10 +79,9 @@ const char *const rocks_column_family_names[ROCKS_COLUMN_FAMILIES] = {
 
 enum { BLOOM_BITS = 16, BLOCK_BYTES = 8192 };
 
-/* LEVEL0_FILES: number of flushed memtables that are merged into the next level together. Every slot writes to
- * all families, so each merge reads and writes nearly the whole next level. With RocksDB's default of 4 this
- * used more CPU time than the commands (docs/performance.md). But each file in level 0 slows reads. Level 0 is not
- * compressed, because its files are soon read and written again.
+/* LEVEL0_FILES: number of flushed memtables that are merged into the next level together. Every slot writes to all
+ * families, so each merge reads and writes nearly the whole next level. With RocksDB's default of 4 this used more CPU
+ * time than the commands (docs/performance.md). But each file in level 0 slows reads.
  *
  * LEVEL0_EXTRA_FILES_TO_SLOW, LEVEL0_EXTRA_FILES_TO_STOP: number of additional files at which writes are slowed and
  * stopped. */
@@ -111,8 +105,8 @@ enum { DELETE_LOG_BASE_BYTES = 4 << 20 };
 enum { FLUSH_THREADS = ROCKS_COLUMN_FAMILIES };
 
 /* ---- filters -------------------------------------------------------------------------------------- */
-/* Returns whether a key of the family `deleted` belongs to a forgotten channel, and so has a hash in place of the
- * channel's name (forgotten.h). The key is: u8 family, be16 slot, u8 channel type, channel id, and more. */
+/* Returns whether a key of the family `deleted` has a pseudonym (forgotten.h). The key is: u8 family, be16 slot, u8
+ * channel type, channel id, and more. */
 static bool has_pseudonym(const char *key, size_t len)
 {
     enum { TYPE_AT = 3, ID_AT = 4 };
@@ -120,10 +114,9 @@ static bool has_pseudonym(const char *key, size_t len)
            channel_is_pseudonym((struct channel){(uint8_t)key[TYPE_AT], bytes_of(key + ID_AT, len - ID_AT)});
 }
 
-/* Called by RocksDB to ask whether this key goes into the bloom filters. A filter lets the lookup of a single key
- * skip the tables that lack it, but does not help a scan. So it leaves out the families that are mostly scanned: the
- * delete log, the indexes, and the deleted ranges. The rows of forgotten channels are stored among the deleted
- * ranges, but are looked up singly, and so are included.
+/* Called by RocksDB to ask whether this key goes into the bloom filters. A filter does not help a scan, so this leaves
+ * out the families that are mostly scanned: the delete log, the indexes, and the deleted ranges. The rows of forgotten
+ * channels are stored among the deleted ranges, but are looked up singly, and so are included.
  *
  * This function is a part of a prefix extractor, because RocksDB has no other way to leave keys out. */
 static unsigned char is_in_bloom_filter(void *state, const char *key, size_t len)
@@ -150,7 +143,7 @@ static const char *filter_name(void *state)
     return "lethe.lookups.3";
 }
 
-/* The destructor that RocksDB requires for the prefix extractor, which has no state to free. */
+/* The prefix extractor has no state to free. */
 static void free_nothing(void *state)
 {
     (void)state;
@@ -181,9 +174,8 @@ static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache
     rocksdb_block_based_options_set_block_cache(table, cache);
     set_indexes(table);
 
-    /* A bloom filter lets a lookup skip a table that lacks the key. Keys that are mostly scanned gain nothing from the
-     * filter, but RocksDB can leave keys out only if it filters by prefix. So filter by prefix, with a prefix extractor
-     * that returns the whole key, and that accepts only the keys chosen by is_in_bloom_filter. */
+    /* RocksDB can leave keys out of the bloom filter only if it filters by prefix. So filter by prefix, with a prefix
+     * extractor that returns the whole key, and that accepts only the keys chosen by is_in_bloom_filter. */
     rocksdb_block_based_options_set_whole_key_filtering(table, 0);
     rocksdb_block_based_options_set_filter_policy(
         table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS)); /* `table` takes ownership */
@@ -271,10 +263,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     rocksdb_options_set_max_total_wal_size(ret->db, options->memtable_bytes / 2);
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
 
-    /* The database has two parts with memtables of their own (column families). The small one has the delete log, the
-     * list of past deletes. `default` has all other rows. Each part has up to three memtables, which RocksDB calls
-     * write buffers. One memtable of `default` gets 1/4 of the memory, and one of the delete log 1/12, so that all six
-     * add up to the whole. */
+    /* Each of the two column families has up to three memtables. One memtable of `default` gets 1/4 of the memory, and
+     * one of the delete log 1/12, so that all six add up to the whole. */
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
 
     /* base_bytes is the size of the level below level 0. Give that level room for the LEVEL0_FILES tables that are

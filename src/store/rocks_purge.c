@@ -15,17 +15,8 @@
  *
  * Keys without garbage stay so. A purge can therefore pause after any range, and continue at stage 1 with the next.
  *
- * Terms:
- * - A *table* is one of RocksDB's data files, and the MANIFEST is the file that lists them.
- * - Compactions move rows down through *levels* of tables.
- * - A *column family* (`cf`) is a part of the database with tables of its own: one has the delete log, the other all
- *   remaining rows.
- * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys. *Garbage*
- *   is the removed rows, old versions and tombstones that tables still have, and a range of keys without any is
- *   *clean*.
- * - A *step* is the work between two pauses of a purge that has takes_steps.
- * - The *next call* is that of rocks_purge, which its caller repeats until the purge is complete. Until then,
- *   *ret_kept names the reason why old files still exist. */
+ * A range of keys without garbage is *clean*. A *step* is the work between two pauses of a purge that has takes_steps.
+ * The caller repeats rocks_purge until the purge is complete, so work can be left to the next call. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -273,8 +264,8 @@ static bool has_no_other_snapshot(struct rocks *rocks)
  * COMPACTIONS_MAX compactions. Sets *ret to the outcome. With CLEAN_NEEDS_NEW_SNAPSHOT, it also changes *range to the
  * keys that the next call must clean.
  *
- * The purge holds a snapshot of its own, which defines its task: only rows that were deleted before that snapshot count
- * as garbage. Otherwise a steady flow of deletes would keep the purge from ending. */
+ * Only rows that were deleted before the purge's snapshot count as garbage. Otherwise a steady flow of deletes would
+ * keep the purge from ending. */
 static enum err clean_range(struct rocks *rocks, struct store_purge *purge, struct store_purge_range *range,
                             enum cleaning *ret, struct why *why)
 {
@@ -320,9 +311,8 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
     return err;
 }
 
-/* Does stage 3 (see the top of this file) for the ranges that are not clean yet. Stops at the end of a step, or at a
- * range that stays unclean. Sets *ret to CLEAN_PAUSED in the first case, and otherwise to the outcome of the last range
- * that it has worked on. */
+/* Does stage 3 for the ranges that are not clean yet. Stops at the end of a step, or at a range that stays unclean.
+ * Sets *ret to CLEAN_PAUSED in the first case, and otherwise to the outcome of the last range that it has worked on. */
 static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
     /* The first call for a purge merges close ranges to save compactions, and splits large ones to allow pauses. */
@@ -483,7 +473,6 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
  * another call is needed: an older snapshot, the end of a step, or garbage that is left. */
 static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
-    /* The purge's own snapshot fixes what it must erase: all that was deleted before the snapshot. */
     if (purge->snapshot == NULL)
         renew_snapshot(rocks, purge);
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests at run time that deleted data can really be removed from the files of the RocksDB that this process has loaded.
- * That removal is called a *purge*. It searches the files for deleted rows (rocks_garbage.c), and has RocksDB rewrite
- * the files that contain any.
+/* Tests at run time that a purge really removes deleted data from the files, with the RocksDB that this process has
+ * loaded.
  *
  * A purge relies on things that RocksDB does not promise: on its performance counters, on the format of its tables, and
  * on when it begins a new MANIFEST. The library can be built without the counters, and can be replaced after Lethe was
@@ -10,15 +9,7 @@
  *
  *   1. Create a scratch database with the options of the real one, and plant each kind of garbage in a slot of its own.
  *   2. Search each slot. The search must find each kind, and nothing in a slot that has only live rows.
- *   3. Purge the slots, and read all files of the database. The planted bytes must be in none of them.
- *
- * Terms:
- * - A *table* is one of RocksDB's data files.
- * - The MANIFEST is the file that lists the tables.
- * - A *tombstone* is RocksDB's mark for a removed key, and a *range tombstone* that for a range of keys. *Garbage*
- *   is the removed rows, old versions and tombstones that tables still have.
- * - A *sample* is one kind of planted rows; its number is also that of its *slot*, with which its keys begin.
- *   `secret` is the planted bytes, and UNFIT begins each message of a failed test. */
+ *   3. Purge the slots, and read all files of the database. The planted bytes must be in none of them. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -177,8 +168,8 @@ static enum err check_files(const char *dir, struct why *why)
 }
 
 /* ---- the whole test ----------------------------------------------------------------------------- */
-/* Runs the three steps of the test (see the top of this file) in a new scratch database in `dir`. `rocks` is the real
- * database, and only supplies the options. */
+/* Runs the three steps of the test in a new scratch database in `dir`. `rocks` is the real database, and only supplies
+ * the options. */
 static enum err run_test_in(const struct rocks *rocks, const char *dir, struct why *why)
 {
     struct engine *engine = rocks_new(dir);

@@ -6,16 +6,7 @@
  * are empty if all rows were deleted. So a thread watches the free space during a manual compaction, and aborts it
  * when only the reserve that store_keep_free has set is left. RocksDB then removes the unfinished tables.
  *
- * Automatic compactions cannot be aborted. They are switched off while the free space may be too small for one.
- *
- * Terms:
- * - A *table* is one of RocksDB's data files.
- * - A *flush* writes the rows in memory to a new table.
- * - A *compaction* merges tables into the next *level*; new tables are in level 0. It is *manual* if Lethe has asked
- *   for it, and *automatic* if RocksDB starts it.
- * - The *reserve* is the disk space that compactions must leave free.
- * - A *column family* (`cf`) is a part of the database with tables of its own: one has the delete log, the other all
- *   remaining rows. */
+ * Automatic compactions cannot be aborted. They are switched off while the free space may be too small for one. */
 #include <stdio.h>
 #include <string.h>
 

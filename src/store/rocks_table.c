@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out which ranges of keys a RocksDB data file marks as deleted. RocksDB's C API does not show these marks, so
- * this code parses the file itself.
+/* Reads the range tombstones of a table. RocksDB's C API does not show them, so this code parses the file itself.
  *
  * The format is RocksDB's BlockBasedTable in the version that rocks_options.c selects. The file ends with a footer,
  * which points to the metaindex block. If the table has range tombstones, that block points to the block that lists
  * them. Neither block is compressed, and their keys are stored whole.
  *
- * Terms: A *table* is one of RocksDB's data files. A *range tombstone* is RocksDB's mark that removes a range of
- * keys. A *block* is a part of the file with a list of *entries*, each a key and a value. A *handle* is the offset
- * and the size of a block, as two varints. */
+ * A handle is the offset and the size of a block, as two varints. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -19,7 +16,7 @@
 #include "sys/file.h"
 
 enum {
-    HANDLES_BYTES = 40, /* the places of two blocks, with padding */
+    HANDLES_BYTES = 40, /* the handles of two blocks, with padding */
     FOOTER_BYTES = 1 + HANDLES_BYTES + 4 + 8,
     LE32_BYTES = 4,        /* of each number in the array at the end of a block */
     TRAILER_BYTES = 1 + 4, /* after each block: its compression and its checksum */

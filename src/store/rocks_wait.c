@@ -11,9 +11,8 @@
  * is costly: each read must be timed, and RocksDB must count the blocks read from files. So a thread does this only for
  * the TIMED_READS reads that follow a long sleep.
  *
- * Terms: The *debt* measures recent slow reads: each adds DEBT_FACTOR times its duration, and the debt shrinks as
- * time passes. It is stored as the time at which it will be paid off (debt_paid_off_at_us). A *section* lasts from a
- * thread's store_forbid_waiting(true) to its next call of that function. Each thread has a *timer* for its reads. */
+ * The *debt* measures recent slow reads: each adds DEBT_FACTOR times its duration, and the debt shrinks as time passes.
+ * It is stored as the time at which it will be paid off (debt_paid_off_at_us). */
 #include "store/rocks.h"
 #include "sys/clock.h"
 

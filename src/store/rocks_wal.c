@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Detects at startup whether RocksDB's write-ahead log has lost writes (batches). For that, it numbers them.
+/* Detects at startup whether RocksDB's write-ahead log has lost batches. For that, it numbers them.
  *
- * The database has two column families, and one batch can change both. RocksDB flushes them to disk at different
- * times, and after a crash it replays the log to complete them. But RocksDB reports no error if a file of the log is
- * missing or truncated. One column family can then have batches that the other lacks, or both can lack batches in
- * the middle.
+ * One batch can change both column families. RocksDB flushes them to disk at different times, and after a crash it
+ * replays the log to complete them. But RocksDB reports no error if a file of the log is missing or truncated. One
+ * column family can then have batches that the other lacks, or both can lack batches in the middle.
  *
  * So in each column family, batch n adds a *batch marker* with the number n, and removes marker n - 1:
  *
@@ -19,11 +18,7 @@
  * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Such a gap is
  * only in the log and never in tables, since a flush first syncs the log. So both column families lack the same
  * batches. A starting node can repair that: it opens the database read-only, with only the batches before the gap.
- * If the database passes the checks in that state, the node cuts the log at the gap.
- *
- * Terms: A *batch* is one atomic write of rows. A *table* is one of RocksDB's data files. A *column family* (`cf`)
- * is a part of the database with tables of its own: one has the delete log, the other all remaining rows. To *cut*
- * the log is to truncate its files after some batch. */
+ * If the database passes the checks in that state, the node cuts the log at the gap. */
 #include <inttypes.h>
 
 #include "store/internal.h"
@@ -65,7 +60,7 @@ uint64_t rocks_batch_number(struct bytes batch)
     if (batch.len <= marker.len)
         return 0;
 
-    /* The first byte of a key tells the kind of row. For markers it is STORE_DEFAULT. */
+    /* The family of a marker is STORE_DEFAULT. */
     const uint8_t *key = batch.data + batch.len - 1 - marker.len;
     uint64_t number;
     bool is_marker = key[0] == STORE_DEFAULT && key_batch_marker_parse(bytes_of(key + 1, marker.len - 1), &number);
@@ -96,7 +91,7 @@ static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, s
         const char *key = rocksdb_iter_key(rows, &len);
 
         /* The markers come in ascending order, so each is the highest so far. The parser takes the key without its
-         * first byte, which only tells the kind of row. */
+         * family. */
         if (!key_batch_marker_parse(bytes_of(key + 1, len - 1), &ret->highest))
             err = ERR_CORRUPT;
         if (ret->count == 0)

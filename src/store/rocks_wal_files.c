@@ -4,12 +4,7 @@
  *
  * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is
  * one record, which is divided into fragments so that none crosses the end of a block. This file reads them only to
- * find where a batch ends.
- *
- * Terms: A *batch* is one atomic write of rows. Batches are numbered, by a row in each that is called its *marker*
- * (rocks_wal.c). A *cut* truncates the log so that it ends with a given batch. A *preview* is a temporary directory
- * that shows the log as it would be after a cut, while the real files stay unchanged. A *table* is one of RocksDB's
- * data files. */
+ * find where a batch ends. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Hashes of rows, from which the *digest* of a slot (shard) is computed: one hash of its whole state. Replicas
- * compare them, so they are a stable format, independent of how rows are stored. rows.h describes the fields of the
- * rows.
+/* Hashes of rows, from which the digest of a slot is computed. Replicas compare them, so they are a stable format,
+ * independent of how rows are stored. rows.h describes the fields of the rows.
  *
  * A row is converted to a sequence of little-endian numbers, in which every string is replaced by its length and
  * hash. This sequence has a limited size, needs no allocation, and differs for different rows. Each kind of row is
@@ -96,7 +95,6 @@ struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t 
     add_number(&input, row->timestamp_ms);
     add_fields(&input, message_fields(&row->body)); /* includes the salt and the payload */
 
-    /* edit.log_index is the Raft entry that has edited the message; 0: it was never edited. */
     if (row->edit.log_index != 0)
         add_number(&input, row->edit.log_index);
     return hash_of_input(&input, SEED_MESSAGE);
@@ -131,7 +129,6 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const str
     return hash_of_input(&input, SEED_CHANNEL);
 }
 
-/* Hashes the row for one range of deleted messages in a channel. */
 struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row)
 {
     struct hash_input input;
@@ -143,7 +140,6 @@ struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const str
     return hash_of_input(&input, SEED_DELETED);
 }
 
-/* Hashes the record of one delete, which lists the deleted messages of a channel, with the time and the reason. */
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row)
 {
     struct hash_input input;
@@ -157,8 +153,7 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     if (row->replaces_from != 0)
         add_number(&input, row->replaces_from);
 
-    /* A channel can be removed together with its name ("forgotten"). The records of its deletes then have an empty
-     * channel id, and row->trace identifies the channel instead. */
+    /* The records of a forgotten channel have an empty channel id, and row->trace identifies the channel instead. */
     if (row->channel.id.len == 0) {
         add_number(&input, row->trace.number);
         add_number(&input, row->trace.is_last);
@@ -207,8 +202,6 @@ struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struc
     return (struct hash128){.low = reader_be64(&reader), .high = high};
 }
 
-/* Hashes a dedup row, by which a slot recognizes a retried send. `id` identifies the send (row_dedup_id).
- * `generation` is the period of time to which the row belongs; the rows of one period expire together. */
 struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id,
                               const struct row_dedup *row)
 {
@@ -223,7 +216,6 @@ struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel
     return hash_of_input(&input, SEED_DEDUP);
 }
 
-/* Hashes the row that records that the user from_uid has written in the channel. */
 struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, struct bytes from_uid,
                                      const struct row_user_channel *row)
 {
@@ -233,8 +225,7 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     add_number(&input, row->log_index);
     add_number(&input, row->first_seq);
 
-    /* is_idle says that the user has no message left in the channel, and idle_index is the log index at which is_idle
-     * last changed. Until the first change, both are 0 and are left out. */
+    /* Until is_idle first changes, it and idle_index are 0 and are left out. */
     if (row->idle_index != 0) {
         add_number(&input, row->idle_index);
         add_number(&input, row->is_idle);
@@ -242,7 +233,6 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     return hash_of_input(&input, SEED_USER_CHANNEL);
 }
 
-/* Hashes the slot's record of a delete job, which deletes the messages that match a selection in many channels. */
 struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *row)
 {
     struct hash_input input;
@@ -274,7 +264,6 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     return hash_of_input(&input, SEED_DELETE_JOB);
 }
 
-/* Hashes a proof: the record that all replicas have removed deleted messages from their files, up to a log index. */
 struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row)
 {
     struct hash_input input;

@@ -1,18 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rows of the store as structs, and the hashes by which replicas compare them. record.c encodes these structs. A
  * struct bytes member does not own its memory: it points into the caller's memory or, in a row that was read, into
- * the store_value or the iterator.
- *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *seq* is the number of a message in its channel.
- * - A *log index* is the number of an entry in a slot's Raft log.
- * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
- * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
- * - A *delete job* deletes the messages that match a selection, in many channels.
- * - A *purge* removes the bytes of deleted rows from the files.
- * - An *erasure* is a delete that must be purged at once.
- * - A channel is *forgotten* when it has been removed together with its name. */
+ * the store_value or the iterator. */
 #ifndef STORE_ROWS_H
 #define STORE_ROWS_H
 
@@ -25,9 +14,9 @@
 #include "base/selection.h"
 #include "base/delete_job.h"
 
-/* Totals of all messages of a channel up to a seq, including deleted ones. Each message row stores them, so the totals
- * of a range of seqs are the difference of two rows. They count each message as it was first stored, so an edit does
- * not change them. */
+/* The *running totals* of all messages of a channel up to a seq, including deleted ones. Each message row stores them,
+ * so the totals of a range of seqs are the difference of two rows. They count each message as it was first stored, so
+ * an edit does not change them. */
 struct totals {
     uint64_t bytes;        /* payload bytes */
     struct hash128 digest; /* sum of row_message_hash */
@@ -49,8 +38,8 @@ struct row_message {
     struct row_edit edit;
 };
 
-/* Forgetting a channel removes its name from other rows, and can take several FORGET commands. This struct says how far
- * these commands have got. A new delete in the channel resets it. All zero: they have not started. */
+/* Forgetting a channel can take several FORGET commands. This struct says how far these commands have got. A new delete
+ * in the channel resets it. All zero: they have not started. */
 struct forget_progress {
     uint64_t record_index; /* done for the channel's delete records up to this log index */
     uint64_t generation;   /* done for its dedup rows in generations before this one */
@@ -107,6 +96,7 @@ static inline void row_channel_note_deleted_range(struct row_channel *row, const
         *longest = (struct range){deleted_range->start, deleted_range->end};
 }
 
+/* A *delete record* is an item of the delete log: what one delete has removed, when and why. */
 struct row_delete_record {
     uint64_t log_index, deleted_at_ms;
     struct channel channel;
@@ -145,15 +135,17 @@ static inline bool record_has_seqs(const struct row_delete_record *record)
     return record->ranges_count > 0 || (record_is_note(record) && record->origin.demand.last_seq != 0);
 }
 
-/* A dedup row lets a slot recognize a retried send. The row outlives its message, so it contains nothing of the
- * payload, and its key has only a hash of the sender and the client_msg_no (row_dedup_id). */
+/* A *dedup row* lets a slot recognize a retried send. A *generation* is the dedup rows of one period, which expire
+ * together. The row outlives its message, so it contains nothing of the payload, and its key has only a hash of the
+ * sender and the client_msg_no (row_dedup_id). */
 struct row_dedup {
     uint64_t seq, log_index, timestamp_ms;
     uint32_t position; /* of the message within its log entry; needed to compute the message id */
 };
 
-/* Records that a user has written in a channel. A delete does not remove this row, so the user may have no messages
- * left in the channel. msg/apply/senders.c then marks the row as idle, and removes it later. */
+/* A *user row* records that a user has written in a channel. These rows form the index of users. A delete does not
+ * remove this row, so the user may have no messages left in the channel. msg/apply/senders.c then marks the row as
+ * idle, and removes it later. */
 struct row_user_channel {
     uint64_t log_index;  /* of the message that has created the row, or has renewed it during a job */
     uint64_t first_seq;  /* the user has no earlier message in the channel */
@@ -293,11 +285,10 @@ struct row_peer {
  * number for the message. It is a part of the key of the message's dedup row. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no);
 
-/* Returns the hash of a message: slot, channel, seq and the fields of the row. Two fields are left out, because they
- * are computed from such hashes: `totals`, the channel's running sums of sizes and hashes, and `edit.excess`, by how
- * much edits have changed this message's size and hash. */
+/* Returns the hash of a message: slot, channel, seq and the fields of the row. `totals` and `edit.excess` are left out,
+ * because they are computed from such hashes. */
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row);
-/* These functions each hash one kind of row, for the digest by which replicas are compared. */
+/* These functions each hash one kind of row, for the digest. */
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row);
 struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row);
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row);

@@ -1,27 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Opens and closes the store, which holds a node's rows and Raft logs on disk. Opening checks that the data directory
- * belongs to this node, and has lost nothing that the node has acknowledged. Also has the store's statistics and
- * maintenance.
+/* Opens and closes the store. Opening checks that the data directory belongs to this node, and has lost nothing that
+ * the node has acknowledged. Also has the store's statistics and maintenance.
  *
  * A new data directory is created in this order: an empty database, the promise file, and then the identity and the
  * start counter in one synced write. So a database without an identity was not completely created, and is created
  * again unless the promise file has promises. In all other cases a missing part means that data was lost or mixed
- * up, and store_open fails with an error that says what to do.
- *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - The *engine* is the key-value database under the store (engine.h).
- * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
- * - The *identity* says to which cluster and node the data directory belongs.
- * - The *start counter* (`boot`) counts the starts with this directory, and each start has a random *nonce*;
- *   boot_id, in contrast, identifies a boot of the machine.
- *
- * A slot's *promise* is the term, vote and last entry that this node has acknowledged to others. The *promise file*
- * stores them, so that a start notices if the Raft log has lost them. That file is synced later than the Raft log,
- * and its *cover* says up to which place in the Raft log it is complete. A slot is *suspect* if it may have lost
- * acknowledged data that the promise file does not show. The *write-ahead log* (wal) is RocksDB's own log of
- * numbered batches of rows, and is not the Raft log. STORE_RESYNC_TEXT is the advice that ends an error message about
- * lost data. */
+ * up, and store_open fails with an error that says what to do. */
 #include "store/store.h"
 
 #include <fcntl.h>
@@ -51,7 +35,6 @@ void store_options_init(struct store_options *options)
                                       .boot_id = clock_boot_id()};
 }
 
-/* Checks that the cluster id, the node id and the slot count are within their limits. */
 static enum err check_options(const struct store_options *options, struct why *why)
 {
     size_t len = options->cluster_id == NULL ? 0 : strlen(options->cluster_id);
@@ -174,7 +157,7 @@ static void add_start_to_identity(struct store_identity *identity, const uint8_t
 }
 
 /* Increments the start counter, and writes it with the nonce of this start. If this start has created the database, the
- * identity goes into the same write. Each row is encoded into batch->value, from where store_batch_put takes it. */
+ * identity goes into the same write. */
 static enum err write_start_counter(struct store *store, const uint8_t nonce[STORE_NONCE_BYTES], struct why *why)
 {
     struct store_key key;
@@ -213,9 +196,8 @@ static bool promises_nothing(const struct promise_row *row)
     return row->term == 0 && row->vote == 0 && row->last_index == 0 && row->last_term == 0;
 }
 
-/* Returns whether the Raft state on disk, and the last entry of the Raft log, are behind the promise. Logs are
- * compared as in Raft: by the term of the last entry, then by its index. A lost term or vote also counts, because
- * the node could vote twice. */
+/* Returns whether the Raft state on disk, and the last entry of the Raft log, are behind the promise. A lost term or
+ * vote also counts, because the node could vote twice. */
 static bool is_behind(const struct promise_row *promised, const struct raftlog_state *state, uint64_t last_index,
                       uint64_t last_term)
 {
@@ -275,9 +257,7 @@ static enum err detect_slot_behind(struct store *store, bool *ret_is_any_behind,
 /* Decides at a start whether the Raft log may have lost acknowledged data without the promise file showing it. Such a
  * loss could be in any slot, so *ret_is_suspect applies to all slots. It is true in two cases:
  * - The promise file or the Raft log is missing, so that the two cannot be compared.
- * - A power cut may have lost the newest promises, and there is also a sign that the Raft log has lost data.
- *
- * boot_id identifies the current boot of the machine; 0: unknown. */
+ * - A power cut may have lost the newest promises, and there is also a sign that the Raft log has lost data. */
 static enum err detect_hidden_loss(struct store *store, uint64_t boot_id, bool *ret_is_suspect, struct why *why)
 {
     *ret_is_suspect = store->promise == NULL || store->log == NULL;
@@ -292,9 +272,9 @@ static enum err detect_hidden_loss(struct store *store, uint64_t boot_id, bool *
     if (is_same_boot || has_stopped_cleanly)
         return OK;
 
-    /* There may have been a power cut. The promises are then complete only up to cover.place, a position in the Raft
-     * log. The log itself is the only record of what was acknowledged after that position. So look for signs that this
-     * part of the log is damaged or gone. */
+    /* There may have been a power cut. The promises are then complete only up to cover.place. The log itself is the
+     * only record of what was acknowledged after that file offset. So look for signs that this part of the log is
+     * damaged or gone. */
     struct raftlog_places places = {0};
     raftlog_get_places(store->log, &places);
     bool is_damaged_after_cover = places.damaged_to > cover.place;
@@ -352,10 +332,7 @@ static bool has_lost_all_promises(struct store *store, uint32_t slot)
 }
 
 /* Called at startup if this node may have lost data that it has acknowledged, and cannot tell in which slots. Stores
- * a mark for every slot, which makes the slot wait for a copy from another node.
- *
- * The mark gives the cause: the whole promise file was missing (STORE_SUSPECT_ALL), or the file may have lost its
- * last second of writes (STORE_SUSPECT_END). */
+ * a mark for every slot, which makes the slot wait for a copy from another node. */
 static enum err mark_all_slots_suspect(struct store *store, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
@@ -534,10 +511,10 @@ static enum err check_and_cut_wal(struct store *store, const struct store_option
 /* Checks that the write-ahead log has lost no synced batch, and cuts it off at a gap that a power cut has left among
  * the unsynced batches. Does nothing if there is no database yet.
  *
- * Call it before the database is opened for writing. Such an open moves the rows of the log to data files and deletes
- * the log, so it would be too late to cut the log, or for an operator to put a missing log file back.
+ * Call it before the database is opened for writing. Such an open moves the rows of the log to tables and deletes the
+ * log, so it would be too late to cut the log, or for an operator to put a missing log file back.
  *
- * A damaged or missing log is no error if no synced batch is lost, for example because all are in data files already.
+ * A damaged or missing log is no error if no synced batch is lost, for example because all are in tables already.
  * *ret_is_intact is then set to false, so that the node can log a warning. The caller initializes it to true. */
 static enum err prepare_wal(const struct store_options *options, bool *ret_is_intact, struct why *why)
 {
@@ -605,9 +582,8 @@ static enum err load_applied(struct store *store, struct why *why)
     return err == OK ? OK : explain_read_failure(why, err, "an applied position");
 }
 
-/* Used to recognize a database of another program. Returns true if the column family STORE_DEFAULT has a row, or if
- * reading fails. The first such row that Lethe writes is the identity, so a database of Lethe without an identity has
- * none. */
+/* Used to recognize a database of another program. Returns true if the family STORE_DEFAULT has a row, or if reading
+ * fails. The first such row that Lethe writes is the identity, so a database of Lethe without an identity has none. */
 static bool has_row_in_default_family(struct store *store)
 {
     static const uint8_t above_all_keys[] = {0xff, 0xff, 0xff};
@@ -757,8 +733,8 @@ static enum err record_start(struct store *store, const struct store_options *op
  * nothing, and then records the start. Stops at the first error; the caller then closes the store. */
 static enum err open_all(struct store *store, const struct store_options *given, struct why *why)
 {
-    /* The option accept_short_log lets the store open even if it has lost data. load_or_create_identity updates that
-     * option according to whether other nodes have the data too, so work on a copy of the options. */
+    /* load_or_create_identity updates accept_short_log according to whether other nodes have the data too, so work on a
+     * copy of the options. */
     struct store_options copy = *given, *options = &copy;
     enum err err = check_options(options, why);
     if (err == OK)
@@ -840,9 +816,8 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     }
     store->read_only = options->read_only;
 
-    /* New rows collect in memory (in memtables) until a flush writes them to a data file. RocksDB would flush by
-     * itself at 1/4 of memtable_bytes, but without checking that the file fits on the disk. So store_is_flush_due asks
-     * the node to flush a little earlier, at 3/16. */
+    /* RocksDB would flush by itself at 1/4 of memtable_bytes, but without checking that the file fits on the disk. So
+     * store_is_flush_due asks the node to flush a little earlier, at 3/16. */
     store->flush_threshold_bytes = options->memtable_bytes / 16 * 3;
 
     /* Normally no rows are unflushed at this point, because RocksDB flushes when it opens. But on a nearly full disk,
@@ -969,8 +944,8 @@ void store_stop_compacting(struct store *store)
 
 enum err store_flush(struct store *store, struct why *why)
 {
-    /* A flush is triggered by the bytes, or by the removals of key ranges (tombstones), that were written since the
-     * last flush. Reset both counts first, so that writes during this flush count towards the next one. */
+    /* A flush is triggered by the bytes, or by the range tombstones, that were written since the last flush. Reset both
+     * counts first, so that writes during this flush count towards the next one. */
     atomic_store(&store->unflushed_bytes, 0);
     atomic_store(&store->tombstones, 0);
 

@@ -1,21 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The database of a node: rows and Raft logs of all slots, written in atomic batches, and the promise
- * file, which records what the node has acknowledged.
+/* The database of a node: rows and Raft logs of all slots, written in atomic batches, and the promise file.
  * Thread: any, except store_open and store_close, which run while no other thread uses the store.
  * A batch, an iterator and a store_value belong to one thread at a time. Only the thread that
- * applies entries calls store_put_applied.
- *
- * Terms:
- * - A *slot* is a shard of the channels, with a Raft log of its own.
- * - A *seq* is the number of a message in its channel.
- * - A *log index* is the number of an entry in a slot's Raft log.
- * - A *row* is a key with its value in RocksDB, and a *table* is one of RocksDB's data files.
- * - The *applied position* of a slot is the index and term of the last Raft entry whose changes are in the rows.
- * - A *deleted range* is a row that says that the seqs from A to B of a channel are deleted.
- * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
- * - A *purge* removes the bytes of deleted rows from the files.
- * - An *install* copies a slot's rows to a replica that is too far behind to catch up from the Raft log.
- * - docs/glossary.md has the other terms. */
+ * applies entries calls store_put_applied. */
 #ifndef STORE_STORE_H
 #define STORE_STORE_H
 
@@ -31,8 +18,8 @@ struct store_batch;
 struct store_snapshot;
 struct store_iter;
 
-/* A *family* is a kind of rows with a key space of its own. In RocksDB, STORE_DELETE_LOG is the column family
- * `delete_log`, and the other families share the column family `default`. */
+/* The families of rows. In RocksDB, STORE_DELETE_LOG is the column family `delete_log`, and the other families share
+ * the column family `default`. */
 enum store_family {
     STORE_DEFAULT, /* the node's identity and start counter, and the starts of other nodes */
     STORE_SLOTS,   /* applied positions, Raft configurations, values of enum store_slot_key */
@@ -83,7 +70,7 @@ struct store_identity {
     uint32_t format;
     char cluster_id[65];
     uint64_t node_id, incarnation;
-    uint64_t boot; /* number of starts */
+    uint64_t boot; /* the start counter: the number of starts with this data directory */
     uint32_t slot_count;
     bool created; /* this store_open has created the database */
     /* Random nonces of the last starts, newest first. Two copies of a data directory get different nonces. */
@@ -139,7 +126,6 @@ MUST_USE enum err store_write_log(struct store *store, struct store_batch *batch
 bool store_batch_has_rows(const struct store_batch *batch);
 
 /* ---- the Raft log ------------------------------------------------------------------------- */
-/* Stores Raft's hard state of the slot: its term, vote and commit index. */
 void store_put_hard_state(struct store_batch *batch, uint32_t slot, const struct raftlog_state *row);
 void store_put_entry(struct store_batch *batch, uint32_t slot, const struct raftlog_entry *row);
 /* Removes the entries from index `from` on, because they conflict with those of a newer leader. */
@@ -171,7 +157,8 @@ bool store_has_damaged_log(const struct store *store);
  * log does not remove these rows: call store_remove_config. */
 void store_put_config(struct store_batch *batch, uint32_t slot, uint64_t index, uint64_t term, struct bytes config);
 void store_remove_config(struct store_batch *batch, uint32_t slot, uint64_t index);
-/* Small values of a slot, which the store does not interpret. Putting an empty value removes it. */
+/* A *slot value* is a small row that belongs to a whole slot. The store does not interpret it. Putting an empty value
+ * removes it. */
 enum store_slot_key {
     STORE_SLOT_FLOOR = 1, /* which records the delete log has: struct floor of src/msg */
     /* The install marker: an install is unfinished. Without STORE_SLOT_SINK, it means that the slot's data was removed
@@ -179,7 +166,7 @@ enum store_slot_key {
     STORE_SLOT_INSTALLING,
     /* Slot 0: why this node is barred from the cluster: it was removed, or its data directory is an old copy */
     STORE_SLOT_TOMBSTONE,
-    /* Dedup generations: groups of client_msg_no records that expire together */
+    /* The generations of dedup rows */
     STORE_SLOT_GENERATIONS,
     STORE_SLOT_STATE,         /* the slot's counters; see msg/apply/slot.c */
     STORE_SLOT_SINK,          /* progress of an unfinished install */
@@ -217,10 +204,10 @@ enum store_slot_key {
 /* Stores when this replica was last known to be up to date, as the slot value STORE_SLOT_CURRENT. */
 void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
-/* Stores a purge marker. A marker says that this node's files contain bytes that must be purged, but that no delete
- * record refers to. The bytes are gone once the slot is purged up to marker.log_index. Markers are not replicated.
- * `kind` is STORE_SLOT_REMAINS for bytes in the Raft log, and another purge marker for bytes in
- * tables. Every kind also updates STORE_SLOT_REMAINS. */
+/* Stores a *purge marker*. It says that this node's files contain bytes that must be purged, but that no delete record
+ * refers to. The bytes are gone once the slot is purged up to marker.log_index. Markers are not replicated. `kind` is
+ * STORE_SLOT_REMAINS for bytes in the Raft log, and another purge marker for bytes in tables. Every kind also updates
+ * STORE_SLOT_REMAINS. */
 void store_put_purge_marker(struct store_batch *batch, uint32_t slot, enum store_slot_key kind,
                             struct row_purge_marker marker);
 /* Records that this node had purged the slot up to purged.log_index at purged.time_ms: all deletes if `key` is
@@ -237,7 +224,6 @@ void store_put_peer(struct store_batch *batch, uint64_t node_id, const struct ro
 
 /* ---- the applied state -------------------------------------------------------------------- */
 
-/* Stores the slot's applied position: the last Raft entry whose changes are in the rows. */
 void store_put_applied(struct store_batch *batch, uint32_t slot, const struct row_applied *row);
 void store_put_message(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
                        const struct row_message *row);
@@ -281,7 +267,7 @@ void store_remove_user_channels(struct store_batch *batch, uint32_t slot); /* of
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot);
 
 /* ---- reads: snapshot NULL reads the newest state ------------------------------------------- */
-/* Returns a fixed view of the rows for later reads. Free it soon: it keeps removed rows on disk. */
+/* Free the snapshot soon: it keeps removed rows on disk. */
 struct store_snapshot *store_snapshot_new(struct store *store);
 void store_snapshot_free(struct store *store, struct store_snapshot *snapshot); /* NULL is allowed */
 
@@ -333,7 +319,6 @@ MUST_USE enum err store_get_purge_marker(struct store *store, uint32_t slot, enu
 /* Reads when this replica was last known to be up to date (store_put_current). */
 MUST_USE enum err store_get_current(struct store *store, uint32_t slot, struct row_current *ret); /* zeros if none */
 
-/* Reads the slot's applied position. */
 MUST_USE enum err store_get_applied(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct row_applied *ret); /* zeros if none */
 /* Returns the applied position as of the last write, without reading the database. */
@@ -346,13 +331,12 @@ MUST_USE enum err store_get_channel(struct store *store, const struct store_snap
 MUST_USE enum err store_get_delete_record(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                           uint64_t log_index, struct store_value *value, struct row_delete_record *ret);
 
-/* Looks in one generation for the dedup row of a send, to find out whether the send is a retry. `id` is the hash that
- * identifies the send (row_dedup_id). */
+/* Looks in one generation for the dedup row of a send, to find out whether the send is a retry. `id` is its
+ * row_dedup_id. */
 MUST_USE enum err store_get_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   uint64_t generation, struct channel channel, struct hash128 id,
                                   struct row_dedup *ret);
 
-/* Reads the row that says that the user `from_uid` has written in `channel`. */
 MUST_USE enum err store_get_user_channel(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          struct bytes from_uid, struct channel channel, struct row_user_channel *ret);
 MUST_USE enum err store_get_delete_job(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -437,10 +421,9 @@ struct store_users {
     struct bytes names[SELECTION_USERS_MAX];
     uint32_t count;
 };
-/* Lists the names in `users` (a selection's from_uid) that may have user rows, in the order of their keys, from the name
- * `first` on (empty: all). That is much cheaper than an iterator for each name. The result points into `users`. A name
- * whose rows are damaged is listed.
- * Errors: ERR_DISK_FAILED, ERR_WOULD_WAIT */
+/* Lists the names in `users` (a selection's from_uid) that may have user rows, in the order of their keys, from the
+ * name `first` on (empty: all). That is much cheaper than an iterator for each name. The result points into `users`. A
+ * name whose rows are damaged is listed. Errors: ERR_DISK_FAILED, ERR_WOULD_WAIT */
 MUST_USE enum err store_find_users(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    struct bytes users, struct bytes first, struct store_users *ret);
 /* Resumes a scan of all user rows of the slot. The iteration starts after the row of the user `from_uid` in `channel`,
@@ -478,7 +461,7 @@ const struct row_delete_job *store_iter_delete_job(struct store_iter *iter);
 MUST_USE enum err store_iter_done(struct store_iter *iter);
 
 /* ---- the promise file (promise.c) ----------------------------------------------------------- */
-/* A slot's promise: the term, vote and log position that this node has confirmed to others, and so must not lose. */
+/* A slot's *promise*: the term, vote and log position that this node has confirmed to others, and so must not lose. */
 struct promise_row {
     uint64_t term, vote;
     uint64_t last_index, last_term; /* highest log position acknowledged to another node */
@@ -497,7 +480,7 @@ enum { STORE_SUSPECT_END = 1, STORE_SUSPECT_ALL = 2 };
 /* Sets *ret to whether the slot is suspect because a start has found the whole promise file missing.
  * Errors: as store_get_slot_value, except ERR_NOT_FOUND */
 MUST_USE enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret);
-/* Sets *ret to whether the slot is suspect: its Raft log may have lost acknowledged data, and the promise file cannot
+/* Sets *ret to whether the slot is *suspect*: its Raft log may have lost acknowledged data, and the promise file cannot
  * tell. Errors: as store_get_slot_value, except ERR_NOT_FOUND */
 MUST_USE enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret);
 void promise_get(const struct promise *promise, uint32_t slot, struct promise_row *ret);
@@ -509,9 +492,9 @@ bool promise_is_dirty(const struct promise *promise);
 /* Writes the changed promises. Call it before an acknowledgement is sent. They then survive a kill of the process, but
  * a power cut only after the next promise_sync. */
 MUST_USE enum err promise_write(struct promise *promise, struct why *why);
-/* Syncs the promise file. Then updates its cover: the note that tells the next start up to which place in the Raft log
- * the file is complete. The caller must already have written the promises for all writes to the Raft log
- * (promise_write). Set is_last if nothing more will be written before store_close. */
+/* Syncs the promise file. Then updates its cover (struct promise_cover). The caller must already have written the
+ * promises for all writes to the Raft log (promise_write). Set is_last if nothing more will be written before
+ * store_close. */
 MUST_USE enum err store_sync_promises(struct store *store, bool is_last, struct why *why);
 
 /* Makes the promises that were written before this call durable. Other threads can write during the sync. */
@@ -533,8 +516,8 @@ struct store_stats {
 /* Fills *ret with the store's statistics. This is slow, because it lists all files of the database. So do not call it
  * on a thread where it would delay writes. */
 void store_stats(struct store *store, struct store_stats *ret);
-/* Whether a compaction runs, and is so far behind that writes and flushes may have to wait for it. Does no I/O, but takes
- * a lock of RocksDB. */
+/* Whether a compaction runs, and is so far behind that writes and flushes may have to wait for it. Does no I/O, but
+ * takes a lock of RocksDB. */
 bool store_is_backlogged(struct store *store);
 /* Whether the range tombstones in the tables have used up their memory, so that a purge is due. Takes no lock. */
 bool store_has_too_many_tombstones(const struct store *store);
@@ -546,7 +529,7 @@ struct store_sizes {
 };
 struct store_sizes store_get_sizes(struct store *store);
 
-/* Sets the reserve: the disk space that compactions and purges must leave free. Values below 8 MiB count as 8 MiB. */
+/* Sets the *reserve*: the disk space that compactions and purges must leave free. Values below 8 MiB count as 8 MiB. */
 void store_keep_free(struct store *store, uint64_t bytes);
 /* Returns whether the reserve (store_keep_free) would stay free after writing `bytes` of rows and flushing all rows
  * in memory to a table, and after a compaction that is running. */

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes and reads the ttl index (ttl.h), which finds the expired messages of a channel without reading all its
  * messages. Each message with a ttl has a row in STORE_INDEXES. The key has the channel, the time of expiry and the
- * seq; the value has the ttl in seconds.
- *
- * Terms: A *ttl* is the time to live of a message, after which it expires. A *slot* is a shard of the channels, with
- * a Raft log of its own. A *seq* is the number of a message in its channel. */
+ * seq; the value has the ttl in seconds. */
 #include "store/ttl.h"
 
 #include "store/internal.h"
@@ -17,11 +14,9 @@ void store_put_ttl(struct store_batch *batch, uint32_t slot, struct channel chan
 
     struct store_key key;
     uint32_t ttl_s = message->body.expire_s;
-    /* The value is the ttl as a little-endian 32-bit number. */
     const uint8_t value[] = {(uint8_t)ttl_s, (uint8_t)(ttl_s >> 8), (uint8_t)(ttl_s >> 16), (uint8_t)(ttl_s >> 24)};
 
     key_ttl(&key, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);
-    /* Build the stored value, with its checksum, in batch->value. store_batch_put takes it from there. */
     record_opaque_encode(&batch->value, STORE_INDEXES, key_bytes(&key), bytes_of(value, sizeof(value)));
     store_batch_put(batch, STORE_INDEXES, &key);
 }
