@@ -1,25 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* raft_check, which tests call to assert the invariants of one group. tests/sim checks the invariants that span
- * nodes and restarts.
- *
- * Terms:
- * - A group (struct raft) is this node's part in the Raft consensus of one slot, which is a shard of the data.
- * - A configuration lists the voters and the learners, which get the log but do not count in majorities. During a
- *   change it can be joint: it then needs majorities of both the old and the new voters.
- * - The entries up to `handed` have been given to the driver to apply; those up to `applied` are done.
- * - The log is known to equal the leader's up to the index `verified`.
- * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - log.floor is the applied index, or the log's base if that is higher. Only above it are the sizes of entries
- *   known.
- * - A ticket (`seq`) is the sequence number of a disk write. A packet is sent once the ticket in its wait_seq is
- *   durable.
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
- *
- * Labels such as R15 name the safety rules in src/raft/README.md. */
+ * nodes and restarts. */
 #include "raft/internal.h"
 
 /* Asserts the order of the log's base and the applied, commit and last indexes, and of the tickets. */
@@ -38,7 +19,6 @@ static void check_indexes(const struct raft *raft)
         assert(raft->handed <= raft->commit);
     }
 
-    /* seq is the newest ticket. hard_state_seq is the ticket of the last write of the term and the vote. */
     assert(raft->durable_seq <= raft->seq);
     assert(raft->hard_state_seq <= raft->seq);
     /* No entry is from a later term than the node's own, unless the node has lost state. */
@@ -84,9 +64,7 @@ static void check_roles(const struct raft *raft)
         assert(raft->leader == 0);
     }
 
-    /* Only a leader transfers the leadership or queues reads. A queued read waits until the current (running) or the
-     * next (gathering) round of heartbeats confirms that the node still leads. The other nodes forward their reads
-     * to the leader. */
+    /* Only a leader transfers the leadership or queues reads. The other nodes forward their reads to the leader. */
     if (!is_leader) {
         assert(raft->transfer_to == 0);
         assert(raft->reads.running_count == 0 && raft->reads.gathering_count == 0);

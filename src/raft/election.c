@@ -1,26 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Elects the leader of a Raft group, and makes a leader step down when it no longer hears from a majority. See Ongaro's
- * thesis on elections (3.4), pre-votes (9.6) and CheckQuorum (6.2).
+/* Elects the leader, and makes a leader step down when it no longer hears from a majority. See Ongaro's thesis on
+ * elections (3.4), pre-votes (9.6) and CheckQuorum (6.2).
  *
  * A node first sends PREVOTE requests, which change nothing, and starts an election only if a majority would vote
  * for it. VOTE requests are sent, and the node's own vote counts, only once the new term and that vote are durable
- * (R3, R4).
- *
- * Terms:
- * - A configuration lists the voters and the learners, which get the log but do not count in majorities. During a
- *   change it can be joint: it then needs majorities of both the old and the new voters.
- * - The hard state is the term and the vote. hard_dirty means that no write of their latest values has begun.
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
- * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
- *
- * To campaign is to run a pre-vote or an election as the candidate. CheckQuorum is the leader's periodic test that
- * it still hears from a majority.
- *
- * Labels such as R3 name the safety rules in src/raft/README.md. */
+ * (R3, R4). */
 #include "raft/internal.h"
 
 /* Whether the configuration allows this node to campaign. A voter may campaign. So may a former voter whose removal
@@ -146,7 +130,6 @@ void election_count_own_vote(struct raft *raft)
 
 void election_count(struct raft *raft, node_id voter, bool yes)
 {
-    /* A ballot is 1 for yes, -1 for no, and 0 until the voter answers. */
     bool has_answered = ballot_of(raft, voter) != 0;
     if (!member_is_voter(member_config(raft), voter) || has_answered)
         return;

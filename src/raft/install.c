@@ -1,23 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader's side of an install, which brings a peer up to date with database rows when log entries cannot. This
- * file tracks the state; the driver (src/node) sends the rows.
+/* The leader's side of an install. This file tracks the state; the driver sends the rows.
  *
  * A peer that needs an install is listed in raft_update.installs once per heartbeat interval, until the driver calls
- * raft_install_offer. An install succeeds when the peer acknowledges its target (the last log entry that the rows
- * reflect), or an entry of the leader's log. After a failure the peer is probed again, and the delay before the next
- * attempt doubles.
- *
- * Terms:
- * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
- *   packets to send and entries to apply. The out_* functions add to the next update.
- * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
- *   the peer has acknowledged, and `next` is the next entry to send.
- * - The leader probes a peer (RAFT_PROBE), one APPEND at a time, until it knows where their logs match. Then it
- *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
- * - An install's target is the last log entry that its rows reflect, and its session is its id.
- *
- * A full install sends all rows, and a delta only those that have changed. If p->must_install_full is set, the peer
- * gets a full one, even if log entries or a delta would bring the peer up to date. */
+ * raft_install_offer. An install succeeds when the peer acknowledges its target, or an entry of the leader's log. After
+ * a failure the peer is probed again, and the delay before the next attempt doubles. */
 #include "raft/internal.h"
 
 enum { FAILURES_SHIFT_MAX = 5 }; /* how often the delay after a failure doubles */
@@ -34,7 +20,7 @@ void install_list_needs(struct raft *raft)
             continue;
 
         /* A delta has the rows that have changed since the peer's applied index. So wait until the peer has reported
-         * that index: p->boot, its start counter, is 0 until its first reply. */
+         * that index: p->boot is 0 until its first reply. */
         if (p->boot == 0)
             continue;
 
@@ -98,8 +84,8 @@ void install_succeed(struct raft *raft, struct progress *p, raft_index target_in
     p->match = target_index;
     p->next = target_index + 1;
 
-    /* Remember the peer's start counter (`boot`) with `match`. If the peer later lacks these entries and has a higher
-     * counter, the leader knows that it has lost them in a restart. */
+    /* Remember the peer's start counter with `match`. If the peer later lacks these entries and has a higher counter,
+     * the leader knows that it has lost them in a restart. */
     p->match_boot = p->boot;
     end_install(p);
 

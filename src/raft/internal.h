@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* struct raft, and the functions that the files of the module share. Private to src/raft and its unit tests. A
- * function name begins with the name of its file. raft.h explains the terms driver, update, ticket, install, amnesia
- * and quarantined; src/raft/README.md lists the safety rules. */
+/* struct raft, and the functions that the files of the module share. Private to src/raft and its unit tests. A function
+ * name begins with the name of its file. */
 #ifndef RAFT_INTERNAL_H
 #define RAFT_INTERNAL_H
 
@@ -28,7 +27,7 @@ struct read_forward { /* on a follower: a read that was forwarded to the leader 
     uint64_t number, tag, tick;
 };
 
-/* The state of linearizable reads (read.c). A round is one exchange of heartbeats that confirms the leadership. */
+/* The state of linearizable reads (read.c). */
 struct raft_reads {
     uint64_t last_number;          /* last number used for a round or a forwarded read */
     uint64_t round_number;         /* number of the running round */
@@ -60,7 +59,7 @@ struct raft {
     node_id self;
     struct rng rng;
 
-    /* Hard state: the values that are stored on disk beside the log entries. */
+    /* The hard state. */
     raft_term term;
     node_id vote;
     raft_index commit;
@@ -119,7 +118,7 @@ struct raft {
 
     struct raft_reads reads;
 
-    /* Conditions that keep this node from leading or voting. `suspect` means that its log is damaged. */
+    /* Conditions that keep this node from leading or voting. */
     enum raft_may_lead may_lead;
     bool quarantined, amnesia, suspect;
     struct raft_pos promised; /* in amnesia: the lost entry that this node had acknowledged, and must store again */
@@ -149,8 +148,7 @@ void out_read_result(struct raft *raft, uint64_t tag, raft_index index, enum err
 /* Lists the peer in the next update as needing an install. */
 void out_install_need(struct raft *raft, const struct progress *p);
 void out_free_arrays(struct outbox *out);
-/* Returns the ticket (the number of a disk write) after which the term, the vote and the entries up to index are
- * durable. */
+/* Returns the ticket after which the term, the vote and the entries up to index are durable. */
 uint64_t out_ticket_of(const struct raft *raft, raft_index index);
 
 /* ---- state.c: changes of role ---------------------------------------------------------------- */

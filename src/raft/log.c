@@ -1,22 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The in-memory view of a Raft log: the index, term and payload size of each entry, and which entries are durable.
- * The entries themselves are on disk.
+/* The in-memory view of a Raft log (log.h).
  *
- * Terms never decrease along a log. So the array `trail`, with one element for each run (the consecutive entries of
- * one term), gives the term of every entry.
+ * Terms never decrease along a log. So the array `trail`, with one element for each run (the consecutive entries of one
+ * term), gives the term of every entry.
  *
  * Sizes are stored as running totals (`sums`), so the size of a range is the difference of two numbers.
  *
  * When entries are overwritten while they are being written, the finished write must not make the new entries count
- * as durable. So raft_log_truncate lowers `high` in all pending writes.
- *
- * Terms:
- * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - The floor is the last applied entry, or the base if that is higher. Sizes are kept only above it.
- * - A pending write is not durable yet. It has a ticket (`seq`, its sequence number), and covers the entries up to
- *   `high`.
- * - An install brings a replica up to date with database rows instead of entries. Its target is the last entry that
- *   these rows reflect. */
+ * as durable. So raft_log_truncate lowers `high` in all pending writes. */
 #include "raft/log.h"
 
 #include <stdlib.h>

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The in-memory view of a group's log: the index, term and payload size of each entry, and which entries are
- * durable. The entries themselves are on disk, and only the driver reads them. Private to src/raft; log.c explains
- * the terms base, floor, ticket and install. */
+/* The in-memory view of a group's log: the index, term and payload size of each entry, and which entries are durable.
+ * The entries themselves are on disk, and only the driver reads them. Private to src/raft. */
 #ifndef RAFT_LOG_H
 #define RAFT_LOG_H
 
 #include "raft/raft.h"
 
-/* A write that is not durable yet. Once the write with the ticket (sequence number) `seq` is durable, so are all
- * entries up to `high`. */
+/* A write that is not durable yet. Once the write with the ticket `seq` is durable, so are all entries up to `high`. */
 struct raft_log_pending {
     uint64_t seq;
     raft_index high;
@@ -25,7 +23,7 @@ struct raft_log {
     /* sums[i & mask]: total payload size of the entries up to i, for i in [floor, last] */
     uint64_t *sums; /* owned; NULL until the first entry */
     uint32_t sums_capacity;
-    /* Sizes are known only above this index: the applied index, or base if that is higher. */
+    /* Sizes are known only above the *floor*: the applied index, or base if that is higher. */
     raft_index floor;
     uint64_t floor_sum; /* if sums is NULL: the total payload size up to floor */
 
@@ -39,10 +37,10 @@ void raft_log_done(struct raft_log *log);
 /* Term of an entry; 0 below base and above last. */
 raft_term raft_log_term(const struct raft_log *log, raft_index index);
 struct raft_pos raft_log_last(const struct raft_log *log);
-/* Helps a leader and a follower to find where their logs match, after an APPEND was refused. The other
- * node's log has an entry of `term` at `index`, so none of its earlier entries has a higher term. Returns the last
- * entry of this log that can still match: the last one up to `index` whose term is at most `term`. Returns the base if
- * there is none. See section 3.5 of Ongaro's thesis on Raft. */
+/* Helps a leader and a follower to find where their logs match, after an APPEND was refused. The other node's log has
+ * an entry of `term` at `index`, so none of its earlier entries has a higher term. Returns the last entry of this log
+ * that can still match: the last one up to `index` whose term is at most `term`. Returns the base if there is none. See
+ * thesis 3.5. */
 struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index, raft_term term);
 
 void raft_log_append(struct raft_log *log, raft_term term, uint32_t size_bytes);

@@ -1,23 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Membership changes (chapter 4 of Ongaro's thesis on Raft). The current configuration is the last one in the log,
- * committed or not. Earlier configurations are kept, because a new leader may overwrite the end of the log.
+/* Membership changes (thesis 4). raft->configs has the configuration in effect at the log's base, and then one for each
+ * CONFIG entry in the log, because a new leader may overwrite the end of the log.
  *
- * A change of one voter takes one entry, because each majority of the old voters overlaps with each majority of the
- * new ones. A larger change takes two entries: first a joint configuration (4.3), which needs majorities of both the
- * old and the new voters, and after its commit the target. Whichever node leads at that time proposes the second
- * entry.
- *
- * Terms:
- * - A configuration lists the voters, and the learners, which get the log but do not count in majorities. Only a
- *   joint one has voters_old, and learners_next: the old voters that become learners when it ends.
- * - raft->configs has the configuration in effect at the log's base (the entry before its first one), and then one
- *   for each CONFIG entry in the log.
- * - A progress record is what the leader knows of another member (a peer), such as how far its log matches.
- * - An install brings a replica up to date with database rows instead of log entries. Its target is the last entry
- *   that these rows reflect.
- * - A replica is quarantined if its database rows are damaged.
- *
- * Labels such as R20 name the safety rules in src/raft/README.md. */
+ * A change of one voter takes one entry. A larger change takes two entries: first a joint configuration (4.3), and
+ * after its commit the target. Whichever node leads at that time proposes the second entry. */
 #include <stdlib.h>
 #include <string.h>
 

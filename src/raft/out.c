@@ -1,23 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The output of the Raft module, which does no I/O itself. This file collects the entries to write, the packets to send
- * and the results to report. raft_take_update returns them as one batch, called an update. If the next update writes to
- * disk, its ticket (the sequence number of the write) will be raft->seq + 1.
- *
- * Terms:
- * - The driver (src/node) does all I/O for this module. An update is its next work: entries to write, packets to
- *   send and entries to apply.
- * - An outbox holds the content of one update. There are two: one is being filled, while the driver still uses the
- *   arrays of the other.
- * - The hard state is the term and the vote. hard_dirty means that no write of their latest values has begun.
- * - The entries up to `handed` have been given to the driver to apply; those up to `applied` are done.
- * - `boot` is a node's start counter. A reply repeats it, so that the node can ignore replies to an earlier process.
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
- *
- * Labels such as R10 name the safety rules in src/raft/README.md. */
+/* Collects the entries to write, the packets to send and the results to report, which raft_take_update returns as one
+ * update. If the next update writes to disk, its ticket will be raft->seq + 1. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -100,7 +83,7 @@ struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft
     ret->flags |= out_unfit_flags(raft);
 
     /* A node accepts no entries until its install is finished. If an earlier leader began the install, the current
-     * leader does not know about it. So each reply carries the install's id (session). */
+     * leader does not know about it. So each reply carries the install's session. */
     if (raft->installing) {
         ret->flags |= RAFT_INSTALLING;
         ret->install.session = raft->install.session;
@@ -287,9 +270,8 @@ static void report_changes(struct raft *raft, const struct outbox *out, struct r
         update->install_in = out->install; /* describes the install, for both flags */
 }
 
-/* Returns the log position for the promise file, in which the driver records what this node has acknowledged, to
- * detect lost writes. Normally that is the last entry. A node that has lost entries keeps the higher position that
- * it had acknowledged, so that it is still in amnesia after a restart. */
+/* Returns the log position for the promise file. Normally that is the last entry. A node that has lost entries keeps
+ * the higher position that it had acknowledged, so that it is still in amnesia after a restart. */
 static struct raft_pos promised_pos(const struct raft *raft)
 {
     struct raft_pos last = raft_log_last(&raft->log), acked = raft->promised;

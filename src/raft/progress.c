@@ -7,16 +7,7 @@
  *
  * REPLICATE: APPENDs are sent without waiting, up to a limit of packets and bytes in flight (the window).
  *
- * DELTA and FULL: the peer needs an install, or one is running. No APPENDs are sent.
- *
- * Terms:
- * - `match` is the last entry that the peer has acknowledged, and `next` is the next entry to send.
- * - An APPEND is the packet that carries log entries. It is in flight until the peer acknowledges it.
- * - This module plans only the range of an APPEND. The driver (src/node, which does all I/O) fills in the entries,
- *   and may take fewer. `awaits_append_size` means that sending waits for the driver to report the real size.
- * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta). */
+ * DELTA and FULL: the peer needs an install, or one is running. No APPENDs are sent. */
 #include "raft/progress.h"
 
 #include <stdlib.h>
@@ -28,10 +19,7 @@
 enum { INFLIGHT_MIN = 8 };
 
 /* Creates the leader's record of a peer. `last` is the last index of the leader's log, and tick is the current time.
- * The first probe assumes that the peer has the whole log.
- *
- * APPENDs and their replies carry record_id. A peer that is removed and added again gets a new record_id, so the leader
- * can ignore late replies from before the removal. */
+ * The first probe assumes that the peer has the whole log. */
 void progress_init(struct progress *p, node_id peer, uint64_t record_id, raft_index last, uint64_t tick)
 {
     memset(p, 0, sizeof(*p));

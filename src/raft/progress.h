@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the leader knows about one peer: how far the peer's log matches, what to send next, and what is in flight.
- * The record exists while the peer is a member and this node leads. Private to src/raft; raft.h explains the terms.
- *
- * Labels such as R20 name the safety rules in src/raft/README.md. */
+/* What the leader knows about one peer: how far the peer's log matches, what to send next, and what is in flight. The
+ * record exists while the peer is a member and this node leads. Private to src/raft. */
 #ifndef RAFT_PROGRESS_H
 #define RAFT_PROGRESS_H
 

@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes the log index that a majority of a Raft group's voters has reached, and the result of a vote.
- *
- * A configuration lists the voters. While they change it can be joint: it then also has voters_old, and needs a
- * majority of each list. A callback supplies the value of each voter: index_of its index, and ballot_of its vote (1:
- * yes, -1: no, 0: none yet). */
+/* Computes the log index that a majority of a Raft group's voters has reached, and the result of a vote. */
 #include "raft/quorum.h"
 
 #include "base/check.h"

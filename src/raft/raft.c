@@ -1,27 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The main entry points of Raft, the algorithm by which several nodes agree on one log. This file creates and frees the
- * Raft state, and handles timer ticks, finished disk writes and incoming packets. The term of every packet is checked
- * here (section 3.3 of Ongaro's Raft thesis) before a recv_* function gets the packet.
- *
- * Terms:
- * - A group (struct raft) is this node's part in the Raft consensus of one slot, which is a shard of the data.
- * - The driver (src/node) reports events to this module, and does all I/O for it.
- * - A tick is the unit of time of the timers.
- * - A ticket (`seq`) is the sequence number of a disk write. A packet is sent once the ticket in its wait_seq is
- *   durable.
- * - The entries up to `handed` have been given to the driver to apply; those up to `applied` are done.
- * - The log is known to equal the leader's up to the index `verified`.
- * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - log.floor is the applied index, limited to the range from the log's base to its last entry. Only above it are
- *   the sizes of entries known.
- * - options.boot counts the starts of the node. A struct raft_boot is the state that was on disk at this start.
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
- *
- * Labels such as R19 name the safety rules in src/raft/README.md. */
+/* The main entry points. This file creates and frees the Raft state, and handles timer ticks, finished disk writes and
+ * incoming packets. The term of every packet is checked here (thesis 3.3) before a recv_* function gets the packet. */
 #include "raft/raft.h"
 
 #include <stdlib.h>
@@ -51,7 +30,7 @@ void raft_options_init(struct raft_options *options, slot_id slot, node_id self,
                                      .disk_low_mb = 1024};
 }
 
-/* Loads the configurations (lists of members) that were on disk when the node started. */
+/* Loads the configurations that were on disk when the node started. */
 static void load_configs(struct raft *raft, const struct raft_boot *boot)
 {
     assert(boot->configs_count > 0);
@@ -63,9 +42,9 @@ static void load_configs(struct raft *raft, const struct raft_boot *boot)
 
 /* Checks at the start whether the disk has lost something that this node had acknowledged to others.
  *
- * The driver records the acknowledged term, vote and last entry in a separate file, the promise file, and passes them
- * in boot->promised_*. If the state loaded from the log is behind them, or the log is damaged, the node starts in
- * amnesia (R19). */
+ * The driver records the acknowledged term, vote and last entry in the promise file, and passes them in
+ * boot->promised_*. If the state loaded from the log is behind them, or the log is damaged, the node starts in amnesia
+ * (R19). */
 static void detect_amnesia(struct raft *raft, const struct raft_boot *boot)
 {
     struct raft_pos last = raft_log_last(&raft->log), promised = boot->promised_last;

@@ -1,22 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Raft for one group: the replicas of one slot, which is a shard of the data. The driver (src/node) calls a function
- * for each event: a tick of its timer, a packet, a proposal, a finished write. Then it takes an update, which lists
- * the entries to write, the packets to send, and the entries to apply.
+/* Raft for one group. The driver (src/node) calls a function for each event, and then takes an update.
  *
  * The algorithm is that of Diego Ongaro, "Consensus: Bridging Theory and Practice", 2014; comments refer to its
  * sections ("thesis 3.5") and to the safety rules in src/raft/README.md ("R2"). The module is deterministic: it has
  * no clock, I/O or threads, and the same options, stored state (struct raft_boot) and events give the same updates.
- * One thread owns a group.
- *
- * Terms:
- * - A ticket is the sequence number of an update's disk write. The driver reports it when the write is durable.
- * - `boot` is a node's start counter, which grows with each start of its process.
- * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A replica is quarantined if its database rows are damaged. */
+ * One thread owns a group. */
 #ifndef RAFT_RAFT_H
 #define RAFT_RAFT_H
 
@@ -85,8 +73,8 @@ struct raft_boot {
     const struct raft_config_at *configs; /* ascending; the first is the configuration in effect at base */
     uint32_t configs_count;
     struct raft_install install; /* an unfinished install; kind NONE: none */
-    /* From the promise file, which the store keeps apart from the log to detect lost writes: the highest term, vote
-     * and log position that this node has acknowledged. A node whose disk has less must not vote (R19). 0: none. */
+    /* From the promise file: the highest term, vote and log position that this node has acknowledged. A node whose disk
+     * has less must not vote (R19). 0: none. */
     raft_term promised_term;
     node_id promised_vote;
     struct raft_pos promised_last;
@@ -123,8 +111,7 @@ struct raft_need {
     bool ordered;       /* the peer needs a full install; a delta is not enough */
 };
 
-/* The work that the driver must do: entries to write, packets to send and entries to apply. Its arrays are valid
- * until the group's next raft_take_update. */
+/* The work that the driver must do. Its arrays are valid until the group's next raft_take_update. */
 struct raft_update {
     uint32_t flags; /* enum raft_update_flag */
     uint64_t seq;   /* ticket of this write; 0: nothing to write */
@@ -259,7 +246,7 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
  * - ERR_NOT_LEADER.
  * - ERR_IGNORED: the peer is not a member, or its install is already running.
  * - ERR_BUSY: without the peer, no majority of the voters has all committed entries. This is always so if the peer is
- *   one of two voters. In that case, make it a learner (a member without a vote) first. */
+ *   one of two voters. In that case, make it a learner first. */
 enum err raft_order_install(struct raft *raft, node_id peer);
 void raft_persisted(struct raft *raft, uint64_t seq); /* all tickets up to seq are durable */
 /* Reports that the entries up to index are applied. Ignored during an install, which replaces the state. */

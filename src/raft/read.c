@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the log index that a node must have applied before it serves a read, so that the read sees every write that had
- * completed before it (linearizable reads, section 6.4 of Ongaro's thesis on Raft; no leases are used).
+/* Finds the log index that a node must have applied before it serves a linearizable read (thesis 6.4; no leases are
+ * used).
  *
  * That index is the leader's commit index. But a leader may have been replaced without knowing it, so it first runs a
- * "round": it notes its commit index and sends heartbeats with a new number. When a majority has replied with this
+ * *round*: it notes its commit index and sends heartbeats with a new number. When a majority has replied with this
  * number or a higher one, the node was still the leader after the reads had arrived, and the reads get the noted index.
  * Only one round runs at a time; later reads share the next one. Reads wait until the leader has committed an entry of
  * its own term, because until then its commit index may be too low (R16).
@@ -11,22 +11,7 @@
  * A follower sends a READ request to the leader, with a unique number to match the reply. The follower sends it
  * after the client's read has reached it, and the request carries its term. So the request confirms the leader for
  * this read, as a reply to a heartbeat would. If the two nodes are a majority, as with three voters, the leader
- * answers without a round.
- *
- * Terms:
- * - The result of a read is a log index. The driver (src/node, which does all I/O) serves the read once that index
- *   is applied. It gets the result in an update, with the tag by which it has named the read.
- * - On the leader, `running` has the reads of the current round, and `gathering` those that wait for the next one.
- *   On a follower, `forwards` has the reads that it has sent to the leader, oldest first.
- * - `boot` is a node's start counter, which grows with each start of its process.
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
- * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
- *
- * Labels such as R16 name the safety rules in src/raft/README.md. */
+ * answers without a round. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -89,8 +74,8 @@ static void start_round(struct raft *raft)
     /* Normally the round needs replies, so send the heartbeats now, without waiting for their timer.
      *
      * If the leader is the only voter, it is a majority by itself, and needs no heartbeats. It must still send out its
-     * commit index: a read may come from a learner (a member without a vote), which cannot serve the read until it
-     * knows that the entries up to round_index are committed. */
+     * commit index: a read may come from a learner, which cannot serve the read until it knows that the entries up to
+     * round_index are committed. */
     bool is_confirmed_already = is_round_confirmed(raft);
     if (is_confirmed_already)
         raft_send_commit(raft);

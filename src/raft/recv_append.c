@@ -1,30 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Handles the packets of Raft's log replication (Ongaro's thesis on Raft, 3.5). A follower receives the leader's
- * APPENDs, which carry log entries, and its HEARTBEATs. The leader receives the replies to both.
+/* Handles APPENDs and HEARTBEATs on a follower, and the replies to both on the leader (thesis 3.5).
  *
  * The log up to `verified` equals that of the leader of this term. Entries above it may come from an older leader, so
- * they are neither acknowledged nor committed. An acknowledgement is sent when its entries are durable (R2).
- *
- * Terms:
- * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
- *   packets to send and entries to apply. The out_* functions add to the next update.
- * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
- *   the peer has acknowledged, and `next` is the next entry to send.
- * - The leader probes a peer (RAFT_PROBE), one APPEND at a time, until it knows where their logs match. Then it
- *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
- * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - `boot` is a node's start counter, which grows with each start of its process.
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
- * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
- *
- * In an APPEND, `pos` is the entry before those that it carries. In an acknowledgement, it is the last acknowledged
- * entry. Setting replicate_wanted makes the next update check each peer for APPENDs to send.
- *
- * Labels such as R2 name the safety rules in src/raft/README.md. */
+ * they are neither acknowledged nor committed. An acknowledgement is sent when its entries are durable (R2). */
 #include "raft/internal.h"
 
 /* If the driver has not called raft_filled after this many heartbeat replies, the leader probes the peer again. */
@@ -246,12 +224,7 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
         state_hear_commit(raft, packet);
     }
 
-    /* In a reply, `commit` is the last entry that this node is ready to apply, or 0 if none is waiting. The leader
-     * delays a delta install while entries are waiting, because applying them makes the delta smaller.
-     *
-     * The clocks of two nodes cannot be compared. So each node sends its own time in `tick`, and the other node returns
-     * that value in `echo`. A packet with echo 100 was thus sent after the receiver's clock showed 100, which tells the
-     * receiver how old the packet can be at most. */
+    /* In a reply, `commit` is the last entry that this node is ready to apply, or 0 if none is waiting. */
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
     reply->commit = last_to_apply(raft);
     reply->tick = raft->tick;
@@ -312,9 +285,8 @@ static void handle_peer_not_installing(struct raft *raft, struct progress *p, co
     }
 }
 
-/* Handles a reply with RAFT_INSTALLING. It carries the id (session) of the peer's unfinished install, or 0 to ask for
- * a full one. Such a peer accepts no entries, so this asks the driver for an install, unless one is planned or
- * offered. */
+/* Handles a reply with RAFT_INSTALLING. It carries the session of the peer's unfinished install, or 0 to ask for a full
+ * one. Such a peer accepts no entries, so this asks the driver for an install, unless one is planned or offered. */
 static void handle_peer_installing(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     p->unfinished_install_id = packet->install.session;
@@ -525,8 +497,8 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
 
     resume_replication(raft, p);
 
-    /* Before the leader answers reads, it sends a round of heartbeats with a new number, and waits for a majority to
-     * reply (read.c). The reply repeats the number. Count it for that round, unless the peer has lost entries (R19). */
+    /* The reply repeats the number of a round of reads (read.c). Count it for that round, unless the peer has lost
+     * entries (R19). */
     bool is_new_round = packet->number > p->answered_read_round && packet->number <= raft->reads.last_number;
     if (is_new_round && !(p->amnesia || p->forgot)) {
         p->answered_read_round = packet->number;

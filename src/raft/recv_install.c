@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The receiver's side of an install, and the leader's handling of the receiver's replies. An install replaces or
- * updates the replica's database rows so that they reflect the log up to a target position.
+/* The receiver's side of an install, and the leader's handling of the receiver's replies.
  *
  * During an install the node keeps its term, vote and log, so it votes and replies to heartbeats. It does not start
  * elections, acknowledge entries, apply or serve reads. A marker, which records that the install is running, is
@@ -9,23 +8,7 @@
  * durable (R14).
  *
  * A repeated or late offer must not start a finished install again. The sessions of a leader increase, so an offer
- * is ignored if its session is not higher than the last one in this term.
- *
- * Terms:
- * - The leader offers an install in an INSTALL packet. Its session is its id. A full install sends all rows, and a
- *   delta those that have changed since the index offer->base. An ordered install must be accepted even if the log
- *   has its target.
- * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
- *   packets to send and entries to apply. The out_* functions add to the next update.
- * - A ticket (`seq`) is the sequence number of a disk write. A packet is sent once the ticket in its wait_seq is
- *   durable.
- * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - The log is known to equal the leader's up to the index `verified`.
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
- *
- * Labels such as R14 name the safety rules in src/raft/README.md. */
+ * is ignored if its session is not higher than the last one in this term. */
 #include "raft/internal.h"
 
 /* Whether the log is known to contain the leader's entry at target, so that no install is needed. */
@@ -192,7 +175,7 @@ static void finish_install(struct raft *raft)
     out->install_ends = true;
     out->install = raft->install;
 
-    raft->applied = raft->handed = target.index; /* `handed`: the last entry given to the driver to apply */
+    raft->applied = raft->handed = target.index;
 
     /* Restore the order target <= commit <= verified <= log.last. `commit` and `verified` can be too low, because the
      * target is a committed entry of the leader. They can be too high if the log was emptied. */
@@ -222,7 +205,7 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
     /* Tell the leader the result. */
     struct raft_packet *reply = out_packet(raft, RAFT_INSTALL_REPLY, raft->leader);
     reply->install.session = session;
-    reply->to_boot = raft->leader_boot;    /* the leader's start counter, which every reply repeats */
+    reply->to_boot = raft->leader_boot;
     reply->flags |= out_unfit_flags(raft); /* tells the leader if this node cannot vote or lead */
 
     if (!ok) {

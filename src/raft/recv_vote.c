@@ -1,21 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Receives the packets of a Raft election: answers the PREVOTE and VOTE requests of other nodes, and counts the replies
- * to this node's own requests. See sections 3.4, 3.6.1 and 9.6 of Diego Ongaro's thesis on Raft.
+ * to this node's own requests. See thesis 3.4, 3.6.1 and 9.6.
  *
  * raft.c has already compared the packet's term with this node's. It also drops requests while a leader is active
  * (thesis 4.2.3), unless that leader has asked for the election.
  *
- * Even a learner (a member without a vote) answers requests, because it may have been made a voter by a log entry that
- * it has not received yet.
- *
- * Terms:
- * - A pre-vote asks whether a node would vote for the sender in the next term. It changes neither term nor vote. A
- *   campaign is a pre-vote or an election.
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A replica is quarantined if its database rows are damaged.
- *
- * Labels such as R7 name the safety rules in src/raft/README.md. */
+ * Even a learner answers requests, because it may have been made a voter by a log entry that it has not received
+ * yet. */
 #include "raft/internal.h"
 
 enum { GIVE_WAY_TICKS = 3 }; /* the least time that a node waits with its campaign after it has granted a pre-vote */

@@ -1,28 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends the leader's log entries to the other members in APPEND packets, and commits the entries that a majority has
- * (Ongaro's thesis on Raft, 3.5 and 10.2). APPENDs do not wait for the leader's own disk (thesis 10.2.1).
+ * (thesis 3.5 and 10.2). APPENDs do not wait for the leader's own disk (thesis 10.2.1).
  *
  * An event, such as a new entry, only sets replicate_wanted. APPENDs are created when the driver takes the next update,
  * so that many events share one packet. An APPEND names a range of indexes, and the driver adds the entries. This
  * module does not know the sizes of entries that are already applied. After an APPEND with such entries, the peer gets
- * no more until the driver has reported their size with raft_filled.
- *
- * Terms:
- * - The driver (src/node) does all I/O for this module. It takes its work in updates, which list entries to write,
- *   packets to send and entries to apply. The out_* functions add to the next update.
- * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
- *   the peer has acknowledged, and `next` is the next entry to send.
- * - p->record_id is the id of the progress record. The reply to an APPEND repeats it.
- * - The leader probes a peer (RAFT_PROBE), one APPEND at a time, until it knows where their logs match. Then it
- *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
- * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A peer has lost entries that it had acknowledged if it is marked `amnesia` (it knows) or `forgot` (only the
- *   leader knows). It then does not count towards a majority.
- * - A tick is the unit of time of the timers.
- *
- * Labels such as R17F name the safety rules in src/raft/README.md. */
+ * no more until the driver has reported their size with raft_filled. */
 #include "raft/internal.h"
 
 uint64_t replicate_match(const struct raft *raft, node_id voter)
@@ -87,8 +70,8 @@ void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t co
     raft->replicate_wanted = true;
 }
 
-/* Callback for quorum_index. Returns when this leader sent the newest heartbeat that the voter has answered. Returns
- * 0 if the voter has not replied yet, and so its start counter (boot) is unknown. */
+/* Callback for quorum_index. Returns when this leader sent the newest heartbeat that the voter has answered. Returns 0
+ * if the voter has not replied yet, and so its start counter is unknown. */
 static uint64_t confirmed_tick_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
@@ -163,9 +146,7 @@ static uint32_t budget_of(const struct raft *raft, const struct progress *p)
     return (uint32_t)MIN(left_bytes, raft->options.append_max_bytes);
 }
 
-/* Sends a probe, unless the previous one is still unanswered. A probe is an APPEND with entries from p->next on. The
- * peer accepts it only if it has the entry before p->next, so the reply shows whether the two logs match up to
- * there. */
+/* Sends a probe, unless the previous one is still unanswered. */
 static void send_probe(struct raft *raft, struct progress *p)
 {
     if (p->probe_sent)
@@ -181,9 +162,8 @@ static void send_probe(struct raft *raft, struct progress *p)
     send_append(raft, p, p->next, last, budget);
 }
 
-/* Sends new entries to a peer in the state RAFT_REPLICATE, until all are sent or the limit of data in flight (the
- * window) is reached. If an APPEND's size is unknown, sending pauses until the driver reports it. If only the commit
- * index is new, sends that alone. */
+/* Sends new entries to a peer in the state RAFT_REPLICATE, until all are sent or the window is full. If an APPEND's
+ * size is unknown, sending pauses until the driver reports it. If only the commit index is new, sends that alone. */
 static void stream_entries(struct raft *raft, struct progress *p)
 {
     while (p->next <= raft->log.last && !p->awaits_append_size && !progress_window_full(p, &raft->options)) {
@@ -371,8 +351,7 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
      * fewer entries than planned, p->next moves back. */
     progress_filled(p, last, count, bytes);
 
-    /* Continue if sending was waiting for this report, or if entries remain, as far as the limit of data in flight
-     * (the window) allows. */
+    /* Continue if sending was waiting for this report, or if entries remain, as far as the window allows. */
     bool has_more = was_paused || p->next <= raft->log.last;
     if (has_more && !progress_window_full(p, &raft->options))
         raft->replicate_wanted = true;

@@ -1,18 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All changes of role, term, vote and commit index, with everything that must change with them.
- *
- * Terms:
- * - The hard state is the term and the vote. hard_dirty means that no write of their latest values has begun.
- * - The *_changed flags tell the driver (src/node, which does all I/O) what is new.
- * - The log is known to equal the leader's up to the index `verified`.
- * - up_to_date_tick measures how stale a local read can be. It is the last time, in timer ticks, at which the applied
- *   state is known to have included every committed entry.
- * - `boot` is a node's start counter, which grows with each start of its process.
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
- *
- * Labels such as R19 name the safety rules in src/raft/README.md. "Thesis" is Diego Ongaro's thesis on Raft. */
+/* All changes of role, term, vote and commit index, with everything that must change with them. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -151,9 +138,9 @@ void state_become_leader(struct raft *raft)
     struct raft_entry empty = {.kind = RAFT_ENTRY_EMPTY};
     replicate_append(raft, &empty, 1);
 
-    /* A quarantined node has damaged rows, and must not stay the leader. It campaigns only after it had to refuse its
-     * vote to a candidate whose log lacked some of this node's entries. Send the missing entries to the last such
-     * candidate, and then hand the leadership to that candidate. */
+    /* A quarantined node must not stay the leader. It campaigns only after it had to refuse its vote to a candidate
+     * whose log lacked some of this node's entries. Send the missing entries to the last such candidate, and then hand
+     * the leadership to that candidate. */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->last_refused_candidate);
 }
@@ -211,8 +198,7 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     }
 }
 
-/* Called after raft->applied has increased. state_hear_commit has noted that awaited_index covers all entries that
- * were committed at awaited_tick (0: nothing is noted). Once that index is applied, up_to_date_tick advances. */
+/* Called after raft->applied has increased. */
 void state_applied(struct raft *raft)
 {
     if (raft->awaited_tick == 0 || raft->applied < raft->awaited_index)

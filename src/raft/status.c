@@ -1,19 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets the rest of the node read the state of Raft: who leads, how far the log is committed, and how far each peer is.
- *
- * Terms:
- * - A group (struct raft) is this node's part in the Raft consensus of one slot, which is a shard of the data.
- * - The driver (src/node) reports events to this module, and does all I/O for it.
- * - A tick is the unit of time of the timers.
- * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
- *   the peer has acknowledged, and `next` is the next entry to send.
- * - `boot` is a node's start counter, which grows with each start of its process.
- * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
- *   those that have changed (delta).
- * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
- *   towards a majority.
- * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
- * - A replica is quarantined if its database rows are damaged. */
+/* Lets the rest of the node read the state of Raft: who leads, how far the log is committed, and how far each peer
+ * is. */
 #include <string.h>
 
 #include "raft/internal.h"

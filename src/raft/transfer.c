@@ -1,17 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Hands the leadership of a Raft group to another node, the target (section 3.10 of Ongaro's Raft thesis). The leader
- * accepts no new entries, waits until the target has the whole log, and sends TAKE_OVER, which makes the target start
- * an election. The leader gives up after an election timeout. If it must not lead any more (RAFT_LEAD_NO, quarantine,
- * removal), it then steps down. Otherwise it continues to lead.
- *
- * Terms:
- * - The heir is the node that is to get the leadership; transfer_to names it while a transfer runs.
- * - A leader is `leaving` if it must step down even if the transfer fails.
- * - With raft_may_lead, the node says whether it is willing to lead: yes, no, or only as a last resort
- *   (RAFT_LEAD_LAST).
- * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
- *   the peer has acknowledged, and `next` is the next entry to send.
- * - A replica is quarantined if its database rows are damaged. */
+/* Hands the leadership of a Raft group to another node, the target (thesis 3.10). The leader accepts no new entries,
+ * waits until the target has the whole log, and sends TAKE_OVER, which makes the target start an election. The leader
+ * gives up after an election timeout. If it must not lead any more (RAFT_LEAD_NO, quarantine, removal), it then steps
+ * down. Otherwise it continues to lead. */
 #include "raft/internal.h"
 
 void transfer_cancel(struct raft *raft)
@@ -50,8 +41,8 @@ void transfer_advance(struct raft *raft)
     out_packet(raft, RAFT_TAKE_OVER, raft->transfer_to);
 }
 
-/* Returns the best heir, or 0 if there is none. That is the peer with the most entries among those that may
- * lead, have replied lately, are being sent entries normally, and have the log up to at least min_match. */
+/* Returns the best target of a transfer, or 0 if there is none. That is the peer with the most entries among those that
+ * may lead, have replied lately, are being sent entries normally, and have the log up to at least min_match. */
 static node_id find_heir(const struct raft *raft, raft_index min_match)
 {
     const struct progress *best = NULL;
@@ -98,8 +89,6 @@ void transfer_tick(struct raft *raft)
     }
 }
 
-/* Whether a peer can take over. It must be a voter, must not have lost entries (amnesia, forgot), must not be
- * quarantined (damaged), and must be willing to lead (not `unable`). */
 bool transfer_may_lead(const struct progress *p)
 {
     return !p->learner && !p->amnesia && !p->forgot && !p->damaged && !p->unable;

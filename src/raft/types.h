@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Types of src/raft that src/wire and src/node use too. A slot has one Raft group. A log position (raft_pos) is a
- * term and an index. An install brings a replica up to date with rows instead of log entries: either those that
- * changed since its applied index (delta) or all rows (full). */
+/* Types of src/raft that src/wire and src/node use too. */
 #ifndef RAFT_TYPES_H
 #define RAFT_TYPES_H
 
