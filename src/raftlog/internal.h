@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private declarations of src/raftlog: the encoding of records, and the in-memory index. The log is a sequence of
- * segment files. A segment is a sequence of writes, and a write is a sequence of records from START to END.
- * README.md describes the format, and raftlog.c explains the terms. */
+/* Private declarations of src/raftlog: the encoding of records, and the in-memory index. README.md describes the
+ * format. */
 #ifndef RAFTLOG_INTERNAL_H
 #define RAFTLOG_INTERNAL_H
 
@@ -38,8 +37,7 @@ struct record {
     struct bytes body;
 };
 
-/* Returns a place, which is an address in the log's files: the segment's generation (its sequence number) in the
- * high 32 bits, and the offset in the low 32 bits. */
+/* Returns the file offset of `offset` in the segment of this generation. */
 static inline uint64_t place_of(uint32_t generation, uint64_t offset)
 {
     return (uint64_t)generation << 32 | offset;
@@ -53,11 +51,9 @@ void record_put_end(struct raftlog_batch *batch);
 /* Returns the checksum of a write so far (write_crc), extended by the checksum of its next record (crc). */
 uint32_t record_extend_write_crc(uint32_t write_crc, uint32_t crc);
 /* Makes a batch ready to be written at `place`: fills in its START record, and each record's checksum and tag. Call
- * record_put_end first.
- * secret: the segment's random number. The checksums depend on it, and the tag is its low half.
- * durable: the place up to which the log is synced.
- * chain: the checksum of the record before the batch.
- * Returns the checksum of the batch's last record, which is the chain for the next batch. */
+ * record_put_end first. secret: the segment's random number. The checksums depend on it, and the tag is its low half.
+ * durable: the file offset up to which the log is synced. chain: the checksum of the record before the batch. Returns
+ * the checksum of the batch's last record, which is the chain for the next batch. */
 uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain);
 /* Appends the header of a segment to buf. */
 void record_put_segment_header(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner);
@@ -83,10 +79,10 @@ struct slot_log {
     struct raftlog_state state;
     uint64_t base, base_term;
     uint32_t cuts; /* number of truncations of the log's end, modulo 2^31; see detect_missing_cut in raftlog.c */
-    /* Owned. places[first + i] is the place of entry base + 1 + i, or 0 if that entry is lost. */
+    /* Owned. places[first + i] is the file offset of entry base + 1 + i, or 0 if that entry is lost. */
     uint64_t *places;
     uint32_t first, count, capacity; /* `count` elements of places are in use, from `first` on */
-    /* Up to this index, entries may be lost or moved. Above it, all entries exist and their places ascend. */
+    /* Up to this index, entries may be lost or moved. Above it, all entries exist and their file offsets ascend. */
     uint64_t unordered_to;
     bool has_state;
     /* Used by fill_cut_counts while it goes through a batch: the values of `cuts` and of the last index after the
@@ -97,7 +93,7 @@ struct slot_log {
 
 struct segment {
     struct raftlog_file *file; /* owned */
-    /* number is in the file's name. generation is the segment's position in the log; a reused file gets a new one. */
+    /* number is in the file's name. */
     uint32_t number, generation;
     uint64_t secret;      /* random; changes when the file is reused */
     uint64_t bytes;       /* size of the file */
@@ -117,7 +113,7 @@ struct raftlog {
     /* write_lock serializes writers, and protects the fields from here to `strays`. */
     struct mutex write_lock;
     struct raftlog_batch first_write; /* the first write of the next segment; see prepare_segment */
-    uint64_t durable;                 /* the log is synced up to this place */
+    uint64_t durable;                 /* the log is synced up to this file offset */
     uint32_t end;                     /* offset of the next write in the last segment */
     /* chain: the checksum of the last record, which the next write repeats. next_file_number: the number in the name of
      * the next new file. */

@@ -1,25 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the files of the Raft log when it is opened, and builds the index, which says where each entry is. To apply
- * a record is to update the index from it.
+/* Reads the files of the Raft log when it is opened, and builds the index. To apply a record is to update the index
+ * from it.
  *
  * The last write may be incomplete (torn), because the machine stopped during it. The log then ends before that
  * write. But each write records how far the log was synced. If a later write shows that an incomplete write had been
  * synced, the disk has lost or changed data. Then all valid records are used, and log->damaged_to says where the
  * damage ends. The caller finds out which entries are missing, with raftlog_find_lost and its own record of what the
- * node has acknowledged.
- *
- * Terms:
- * - A slot is a shard of the data. Each slot has its own Raft log, with the entries base + 1 to last, but all slots
- *   share the files.
- * - A segment is one file of the log. Its generation is its position in the log: 1, 2, 3 and so on. A segment is
- *   sealed when a record marks it as complete.
- * - A segment's number names its file. Its secret is a random value that changes when the file is reused.
- * - A place is an address in the files: a generation (high 32 bits) and an offset in one number.
- * - A record is the unit of the format: an entry, a slot's state, or a removal of entries. A batch holds the records
- *   of one atomic write, from a START to an END record.
- * - The chain is the checksum of the record before a write. The START record repeats it, which ties each write to
- *   the one before.
- * - The owner is a number in each segment's header that identifies the data directory. */
+ * node has acknowledged. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -48,7 +35,7 @@ static bool parse_at(const struct load *load, size_t at, struct record *ret)
     return record_parse(rest, place_of(load->generation, at), load->secret, ret);
 }
 
-/* Returns the place up to which the log was synced when the write with this START record began. */
+/* Returns the file offset up to which the log was synced when the write with this START record began. */
 static uint64_t synced_place_of(const struct record *start)
 {
     struct reader reader = reader_of(start->body);
@@ -59,7 +46,7 @@ static uint64_t synced_place_of(const struct record *start)
 static uint32_t chain_of(const struct record *start)
 {
     struct reader reader = reader_of(start->body);
-    (void)reader_le64(&reader); /* skip the place up to which the log was synced */
+    (void)reader_le64(&reader); /* skip the file offset up to which the log was synced */
     return reader_le32(&reader);
 }
 
@@ -96,7 +83,7 @@ static bool apply_next_write(struct load *load, bool *ret_is_seal)
         is_seal |= record.kind == RECORD_SEAL;
     }
     if (write_checksum_of(&record) != checksum)
-        return false; /* some records are left over from an earlier, lost write at this place */
+        return false; /* some records are left over from an earlier, lost write at this file offset */
 
     end += record.size;
     raftlog_apply(load->log, bytes_of(load->bytes.data + load->at, end - load->at),
@@ -119,7 +106,7 @@ static size_t find_synced_offset(const struct load *load)
         if (!parse_at(load, at, &record) || record.kind != RECORD_START)
             continue;
 
-        /* Only a place in this segment counts, and a write cannot know of a sync beyond its own start. */
+        /* Only a file offset in this segment counts, and a write cannot know of a sync beyond its own start. */
         uint64_t synced_place = synced_place_of(&record);
         uint32_t generation = (uint32_t)(synced_place >> 32);
         size_t offset = (uint32_t)synced_place;
@@ -334,7 +321,7 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
 {
     bool has_damaged_header = false;
     enum err err = open_segments(log, &has_damaged_header, why);
-    log->damaged_to = has_damaged_header ? UINT64_MAX : 0; /* UINT64_MAX: damage at an unknown place */
+    log->damaged_to = has_damaged_header ? UINT64_MAX : 0; /* UINT64_MAX: damage at an unknown file offset */
     if (err != OK || log->segments_count == 0)
         return err;
 

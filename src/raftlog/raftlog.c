@@ -3,23 +3,7 @@
  *
  * A batch goes to the end of the last segment. If it does not fit, the segment is sealed, and a new one begins with
  * the base, last index, term, vote and commit index of every slot. So the oldest segment can be removed as soon as
- * no slot has an entry in it.
- *
- * Terms:
- * - A slot is a shard of the data. Each slot has its own Raft log, with the entries base + 1 to last, but all slots
- *   share the files.
- * - A segment is one file of the log. Its generation is its position in the log: 1, 2, 3 and so on. A segment is
- *   sealed when a record marks it as complete.
- * - A place is an address in the files: a generation and an offset in one number.
- * - A record is the unit of the format: an entry, a slot's state, or a removal of entries. A batch holds the records
- *   of one atomic write, from a START to an END record.
- * - A slot's index, in memory, has the place of each of its entries. The index of an entry is its number in the
- *   slot's log.
- * - An entry is lost if it belongs to the log, but no readable record has it. Its place is then 0.
- * - A cut removes or replaces entries at the end of a slot's log.
- * - The spare is the file for the next segment: a new one, or that of a removed segment, which is then reused.
- * - A move copies entries from the oldest segment to the newest, so that the oldest can be deleted. A renewal does
- *   that for all old segments, so that no removed entry remains on the disk. */
+ * no slot has an entry in it. */
 #include "raftlog/raftlog.h"
 
 #include <stdlib.h>
@@ -50,7 +34,7 @@ static uint64_t last_index_of(const struct slot_log *slot)
     return slot->base + slot->count;
 }
 
-/* Returns the element of the index that holds the place of an entry. The entry must be in the slot's log. */
+/* Returns the element of the index that holds the file offset of an entry. The entry must be in the slot's log. */
 static uint64_t *place_at(const struct slot_log *slot, uint64_t index)
 {
     return &slot->places[slot->first + (index - slot->base - 1)];
@@ -61,19 +45,19 @@ static uint32_t generation_of(uint64_t place)
     return (uint32_t)(place >> 32);
 }
 
-/* Returns the offset of a place in its segment. */
+/* Returns the part of a file offset that counts within its segment. */
 static uint64_t offset_of(uint64_t place)
 {
     return place & UINT32_MAX;
 }
 
-/* Returns the segment that contains a place. The pointer is valid until log->segments changes. */
+/* Returns the segment that contains a file offset. The pointer is valid until log->segments changes. */
 static struct segment *segment_of(const struct raftlog *log, uint64_t place)
 {
     return &log->segments[generation_of(place) - log->segments[0].generation];
 }
 
-/* Sets the place of an entry, at its element `at` of the index; 0 means none. Updates the entry counts of the old
+/* Sets the file offset of an entry, at its element `at` of the index; 0 means none. Updates the entry counts of the old
  * and the new segment, which show when a segment can be removed. */
 static void set_place(struct raftlog *log, uint64_t *at, uint64_t place)
 {
@@ -84,16 +68,17 @@ static void set_place(struct raftlog *log, uint64_t *at, uint64_t place)
     *at = place;
 }
 
-/* Gives an existing entry a new place, after a move; or the place 0, if it is lost. Normally a later entry has a
- * higher place, and searches rely on that above the index unordered_to. So that index is raised to this entry. */
+/* Gives an existing entry a new file offset, after a move; or the file offset 0, if it is lost. Normally a later entry
+ * has a higher file offset, and searches rely on that above the index unordered_to. So that index is raised to this
+ * entry. */
 static void replace_place(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t place)
 {
     set_place(log, place_at(slot, index), place);
     slot->unordered_to = MAX(index, slot->unordered_to);
 }
 
-/* Moves the used elements of a slot's array of places to its front, and resizes it to their number plus an eighth.
- * Doubling would waste too much memory, because a busy node has millions of entries. */
+/* Moves the used elements of a slot's array of file offsets to its front, and resizes it to their number plus an
+ * eighth. Doubling would waste too much memory, because a busy node has millions of entries. */
 static void resize_places(struct slot_log *slot)
 {
     if (slot->first > 0)
@@ -103,17 +88,17 @@ static void resize_places(struct slot_log *slot)
     slot->places = alloc_resize(slot->places, slot->capacity, sizeof(*slot->places));
 }
 
-/* Adds an entry at the end of the slot's index. Place 0 adds a lost entry. */
+/* Adds an entry at the end of the slot's index. File offset 0 adds a lost entry. */
 static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t place)
 {
     if (slot->first + slot->count == slot->capacity)
         resize_places(slot);
 
     uint64_t *at = &slot->places[slot->first + slot->count++];
-    *at = 0; /* the new element has no old place for set_place to release */
+    *at = 0; /* the new element has no old file offset for set_place to release */
     set_place(log, at, place);
 
-    /* Searches assume that the places ascend above the entry unordered_to. Place 0 breaks that order. */
+    /* Searches assume that the file offsets ascend above the entry unordered_to. File offset 0 breaks that order. */
     if (place == 0)
         slot->unordered_to = last_index_of(slot);
 }
@@ -206,11 +191,9 @@ static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
 }
 
 /* Updates the slot's state in memory from one record, which has just been written or is being loaded at the start.
- * `head` points to the record, and `place` is its address in the files. */
+ * `head` points to the record, and `place` is its file offset. */
 static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
 {
-    /* The header's last field says how many cuts the slot had before this record. If fewer were seen, disk damage has
-     * destroyed the record of a cut, and detect_missing_cut drops the entries which that cut may have removed. */
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     detect_missing_cut(log, slot, reader_le32(&reader));
 
@@ -222,15 +205,13 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
     struct reader body = reader;
     uint64_t index = reader_le64(&reader), term = reader_le64(&reader);
 
-    /* set_last_index shortens or extends the slot's log. For example, if the log ends at entry 5 and the next record
-     * has entry 9, the entries 6 to 8 are added as lost. Such a gap is normal during loading, because old segments were
-     * deleted. A gap larger than the last argument of set_last_index is treated as damage. */
+    /* A gap larger than the last argument of set_last_index is treated as damage. */
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
     case RECORD_ENTRY: /* replaces the entry with this index, and all later ones */
         set_last_index(log, slot, index - 1, GAP_MAX);
         append_place(log, slot, place);
         break;
-    case RECORD_MOVED: /* gives an entry a new place, and keeps the later entries */
+    case RECORD_MOVED: /* gives an entry a new file offset, and keeps the later entries */
         /* While the log is loaded, this copy can be the first record of the entry, because the segment with the
          * original was deleted. Then extend the slot's index to include it. */
         if (index > last_index_of(slot))
@@ -453,9 +434,7 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
     /* Write the segment's header and its first batch, log->first_write, which prepare_segment has filled with the state
      * of all slots. The next synced write will make both durable.
      *
-     * record_finish adds the checksums to the batch. They depend on a random secret in the header, so that a client
-     * cannot send a message that looks like a valid record. The last checksum is kept in log->chain, because the next
-     * batch must repeat it to show that it follows this batch. */
+     * The checksum of its last record is kept in log->chain, because the next batch must repeat it. */
     if (err == OK) {
         uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
@@ -623,9 +602,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     /* Note in each record how many cuts its slot has had, so that a restart notices if a cut's record is destroyed. */
     fill_cut_counts(log, &batch->records);
 
-    /* Fill in the checksums. The batch also stores log->chain, the checksum of the record before it. With that value, a
-     * restart can tell the true next batch from the remains of a write that was lost in a crash. record_finish returns
-     * the value for the next batch. */
+    /* Fill in the checksums. record_finish returns the chain for the next batch. */
     uint32_t chain = log->chain;
     if (bytes > 0)
         chain = record_finish(batch, place, last->secret, log->durable, log->chain);
@@ -704,8 +681,7 @@ struct segment_chunk {
     struct bytes data;      /* from the start of this chunk to the end of its run; empty if the run was not read */
 };
 
-/* The state of a move, which copies entries from the oldest segment to the newest so that the oldest can be deleted.
- * The copies are written in small batches, so that little space stays unused at the end of a segment. */
+/* The state of a move. */
 struct move {
     struct raftlog_batch batch;
     struct buf read_buf;          /* for an entry that is read by itself */
@@ -715,9 +691,8 @@ struct move {
     bool is_disk_full; /* the disk has no space for more copies */
 };
 
-/* Parses the record at the start of bytes, which was read from `place`. secret is the random number of that segment,
- * on which the record's checksum depends. Returns ERR_CORRUPT unless the record is valid, and is the entry `index`
- * of this slot. ret->payload points into bytes. */
+/* Parses the record at the start of bytes, which was read from `place`. secret is that of its segment. Returns
+ * ERR_CORRUPT unless the record is valid, and is the entry `index` of this slot. ret->payload points into bytes. */
 static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret, uint32_t slot_number, uint64_t index,
                             struct raftlog_entry *ret)
 {
@@ -984,9 +959,8 @@ static enum err renew_step(struct raftlog *log, struct why *why)
     return err;
 }
 
-/* Starts a renewal, which replaces all current files so that no removed entry remains on the disk. Begins a new
- * segment, and lets renew_step move the remaining entries there. If the disk is full, the old files stay until a later
- * renewal, and the result is still OK. The caller holds write_lock. */
+/* Starts a renewal. Begins a new segment, and lets renew_step move the remaining entries there. If the disk is full,
+ * the old files stay until a later renewal, and the result is still OK. The caller holds write_lock. */
 static enum err renew_locked(struct raftlog *log, struct why *why)
 {
     struct move move = {0}; /* only to learn from reserve_segment whether the disk is full */
@@ -1056,7 +1030,7 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t slot_number, uint64_t a
     const struct slot_log *slot = &log->slots[slot_number];
     uint64_t index = MAX(after, slot->base) + 1;
 
-    /* A lost entry has the place 0. All entries above slot->unordered_to are known to exist, so stop there. */
+    /* A lost entry has the file offset 0. All entries above slot->unordered_to are known to exist, so stop there. */
     while (index <= slot->unordered_to && *place_at(slot, index) != 0)
         index++;
     uint64_t ret = index <= slot->unordered_to ? index : 0;
@@ -1095,7 +1069,7 @@ enum err raftlog_read(struct raftlog *log, uint32_t slot_number, uint64_t index,
     uint64_t place = is_in_log ? *place_at(slot, index) : 0;
     if (place == 0) {
         mutex_unlock(&log->lock);
-        return is_in_log ? ERR_CORRUPT : ERR_NOT_FOUND; /* an entry of the log without a place is lost */
+        return is_in_log ? ERR_CORRUPT : ERR_NOT_FOUND; /* an entry of the log without a file offset is lost */
     }
 
     /* Read without the lock. `readers` keeps the segment from being removed meanwhile. */

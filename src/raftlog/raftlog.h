@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The Raft log of all slots (the shards of the data): entries, and term, vote and commit index of each slot. One
- * write and one sync store the new data of all slots. A batch collects the changes for one atomic write. An entry is
- * lost if it belongs to a slot's log, but damage has destroyed it. README.md has the format. Thread: any; a batch
- * belongs to one thread at a time. */
+/* The Raft log of all slots: entries, and term, vote and commit index of each slot. One write and one sync store the
+ * new data of all slots. A batch collects the changes for one atomic write. README.md has the format. Thread: any; a
+ * batch belongs to one thread at a time. */
 #ifndef RAFTLOG_RAFTLOG_H
 #define RAFTLOG_RAFTLOG_H
 
@@ -40,12 +39,11 @@ struct raftlog_bounds {
 MUST_USE enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t owner, bool creates,
                                bool read_only, struct raftlog **ret, struct why *why);
 void raftlog_close(struct raftlog *log); /* NULL is allowed */
-/* A place is an address in the log's files. It combines a file's sequence number and an offset in one value, so a
- * later write has a higher place. */
+/* File offsets in the log. A later write has a higher one. */
 struct raftlog_places {
     uint64_t synced, end; /* up to where the log is synced; where the next write goes */
     /* Where the damage ends, if data that had been synced could not be read when the log was opened. 0: no damage;
-     * UINT64_MAX: damage at an unknown place. */
+     * UINT64_MAX: damage at an unknown file offset. */
     uint64_t damaged_to;
 };
 void raftlog_get_places(struct raftlog *log, struct raftlog_places *ret);
@@ -110,8 +108,7 @@ MUST_USE enum err raftlog_read(struct raftlog *log, uint32_t slot, uint64_t inde
 /* ---- size ----------------------------------------------------------------------------------- */
 uint64_t raftlog_bytes(struct raftlog *log);       /* total size of the files, without the one kept for reuse */
 uint64_t raftlog_index_bytes(struct raftlog *log); /* memory that the index of the entries uses */
-/* Returns the oldest and newest generation whose bytes may still be on disk, or 0 for both if there are no files. A
- * generation is the number (1, 2, 3 and so on) that a file gets whenever the log begins to fill it.
+/* Returns the oldest and newest generation whose bytes may still be on disk, or 0 for both if there are no files.
  *
  * This tells the caller when removed entries are really gone: if they were removed while *ret_newest was 7, their bytes
  * are gone once *ret_oldest is above 7.

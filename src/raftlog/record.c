@@ -1,16 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and verifies the records and segment headers of the Raft log. README.md has the format.
- *
- * Terms:
- * - A record is a header and a body: a Raft entry, the state of a slot (a shard of the data), or a removal of
- *   entries. A batch holds the records of one atomic write, from a START to an END record.
- * - A segment is one file of the log. Its generation is its position in the log: 1, 2, 3 and so on.
- * - A place is an address in the files: a generation and an offset in one number.
- * - A segment's secret is a random number in its header. Valid records depend on it, so clients cannot forge them. A
- *   record's tag is the low half of the secret.
- * - The chain is the checksum of the record before a write. The START record repeats it, which ties each write to
- *   the one before.
- * - The owner is a number in each segment's header that identifies the data directory. */
+/* Encodes and verifies the records and segment headers of the Raft log. README.md has the format. */
 #include <string.h>
 
 #include "base/crc.h"
@@ -31,10 +20,7 @@ static uint32_t align(size_t size)
 /* ---- writing -------------------------------------------------------------------------------- */
 /* Appends a record's header, and returns its offset. The fields that are 0 here are filled in later: the length by
  * end_record, the checksum and the tag by record_finish, and `cuts` by raftlog.c. entry_kind is the kind of the Raft
- * entry, or 0 in any other record.
- *
- * `cuts` counts how often entries were removed from the end of the slot's log. If damage destroys the record of such a
- * removal, the count in the slot's next record reveals the loss. */
+ * entry, or 0 in any other record. */
 static size_t put_head(struct buf *records, enum record_kind kind, uint8_t entry_kind, uint32_t slot)
 {
     size_t at = records->len;
@@ -63,7 +49,7 @@ static size_t begin_record(struct raftlog_batch *batch, enum record_kind kind, u
 {
     if (batch->records.len == 0) {
         size_t at = put_head(&batch->records, RECORD_START, /* entry_kind */ 0, /* slot */ 0);
-        buf_put_le64(&batch->records, 0); /* the place up to which the log is synced */
+        buf_put_le64(&batch->records, 0); /* the file offset up to which the log is synced */
         buf_put_le32(&batch->records, 0); /* chain */
         end_record(&batch->records, at);
     }
@@ -156,13 +142,14 @@ void raftlog_batch_clear(struct raftlog_batch *batch)
 }
 
 /* ---- checksums ------------------------------------------------------------------------------ */
-/* Computes the checksum of a record. It includes the place, so that the record is valid only where it was written.
+/* Computes the checksum of a record. It includes the file offset, so that the record is valid only where it was
+ * written.
  *
  * It also includes the high half of the segment's secret. A client could send a message whose bytes look like a record,
  * and the scan of a damaged file would find them. Without the secret, the client cannot give them a valid checksum. */
 static uint32_t checksum(struct bytes record, uint64_t place, uint64_t secret)
 {
-    /* The checksum begins with the place (8 bytes) and the high half of the secret (4 bytes), little-endian. */
+    /* The checksum begins with the file offset (8 bytes) and the high half of the secret (4 bytes), little-endian. */
     uint8_t bytes[12];
     for (unsigned i = 0; i < 8; i++)
         bytes[i] = (uint8_t)(place >> 8 * i);
