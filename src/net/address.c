@@ -159,8 +159,7 @@ static void lookup_unref(struct net_lookup *lookup)
     }
 }
 
-/* Passes the result of a lookup to on_done, unless the lookup was cancelled meanwhile. lookup_thread posts this
- * call. Thread: loop */
+/* Passes the result of a lookup to on_done, unless the lookup was cancelled meanwhile. Thread: loop */
 static void deliver_result(void *arg)
 {
     struct net_lookup *lookup = arg;

@@ -2,25 +2,18 @@
 /* Decides whether to accept a new connection between two nodes. Both sides check each other's HELLO by the same rules,
  * the accepting side first. The reason for a refusal is sent to the other side, so both logs have it.
  *
- * First, both nodes must belong to the same cluster, or one of them to no cluster yet (wire/identity.h). A node
- * without a cluster has only provisional ids, for itself and for the others, so both sides then use names instead.
+ * First, both nodes must belong to the same cluster, or one of them to no cluster yet (wire/identity.h). A blank node
+ * has only provisional ids, for itself and for the others, so both sides then use names instead.
  *
  * A node whose data directory was emptied, copied or restored from an old copy does not know which votes it gave and
- * which entries it acknowledged, so it must not take part under its old id. A HELLO has the random id of the
- * sender's data directory (its incarnation), its start counter, and a random nonce for each recent start. Peers
- * recognize such a node by
+ * which entries it acknowledged, so it must not take part under its old id. A HELLO has the sender's incarnation, its
+ * start counter, and a nonce for each recent start. Peers recognize such a node by
  *   - another incarnation
  *   - a start counter lower than the last one
  *   - the same start counter with another nonce
  *   - a higher start counter, if the nonce of the last start that the peer has seen is not among the recent ones
  * For this to work after the peer restarts, on_peer_learn stores these values durably before a connection opens in
- * either direction.
- *
- * Terms: A HELLO is the frame in which a node identifies itself. `boot` is the start counter. A blank node belongs
- * to no cluster yet. cluster_id is the configured name of a cluster, and its identity is a random number. Two
- * clusters are relatives if restores have made them from one cluster. A newer peer is missing from this node's
- * member table, and may bring a newer one. `expected` is the peer that this node connected to, or NULL for an
- * accepted connection. The owner is the user of this module (net->events). */
+ * either direction. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -53,8 +46,6 @@ void net_fill_hello(const struct net *net, const struct net_peer *to, enum hello
     memcpy(ret->nonce, net->nonce, sizeof(ret->nonce));
     memcpy(ret->name, net->name, NAME_SIZE);
 
-    /* The standing says how established this node's cluster is. If two relatives meet, their standings decide which of
-     * the two clusters must stop. */
     if (net->events.get_standing != NULL)
         ret->standing = net->events.get_standing(net->events.arg);
     if (to != NULL)
@@ -68,8 +59,8 @@ enum err net_count_refusal(struct net *net, enum net_refusal refusal, enum err e
 }
 
 /* Returns the peer with this name, or NULL. While a member is being replaced, the old and the new node may have the
- * same name. `incarnation`, the id of a data directory, then tells them apart. If it is 0 or matches neither, the peer
- * that stays in the cluster is returned. */
+ * same name. `incarnation` then tells them apart. If it is 0 or matches neither, the peer that stays in the cluster is
+ * returned. */
 static struct net_peer *find_peer_by_name(const struct net *net, const char *name, uint64_t incarnation)
 {
     struct net_peer *ret = NULL;
@@ -256,7 +247,7 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
                       sender, hello->incarnation, seen_incarnation);
 
         /* If the sender is in the member table (!is_newer) and now has no cluster, its directory was emptied. Report
-         * that to the owner, which may replace the advice in `why`. The sender is refused in any case. */
+         * that to on_blank, which may replace the advice in `why`. The sender is refused in any case. */
         if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
             net->events.on_blank(peer->id, why, net->events.arg);
         return net_count_refusal(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
@@ -380,9 +371,9 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
     return OK;
 }
 
-/* Handles a HELLO whose sender is not in this node's table of cluster members. The table may be outdated: the sender
- * may have joined while this node was down. So a sender that belongs to this cluster is admitted, and can then deliver
- * the current table. *ret_peer is set to its new peer. All other senders are refused. */
+/* Handles a HELLO whose sender is not in this node's member table. The table may be outdated: the sender may have
+ * joined while this node was down. So a sender that belongs to this cluster is admitted, and can then deliver the
+ * current table. *ret_peer is set to its new peer. All other senders are refused. */
 static enum err admit_non_member(struct net *net, const struct hello *hello, struct net_peer **ret_peer,
                                  struct why *why)
 {
@@ -413,17 +404,16 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
     return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
 }
 
-/* Tells the owner that a node of some cluster has connected and regards this node as a member (on_contacted). A blank
- * node thus learns that a cluster exists, and does not create another one. is_compatible: check_compatible has
- * passed. */
+/* Calls on_contacted if a node of some cluster has connected and regards this node as a member. A blank node thus
+ * learns that a cluster exists, and does not create another one. is_compatible: check_compatible has passed. */
 static void report_caller(struct net *net, const struct hello *hello, bool is_compatible)
 {
     bool is_probe = hello->to == 0; /* it only asks which node listens here */
     if (is_probe || cluster_identity_is_none(&hello->identity) || net->events.on_contacted == NULL)
         return;
 
-    /* A restore may rename the nodes. A node of the cluster from before or after the restore (a relative) then calls
-     * this node by the wrong name, and is not compatible. Report such a caller too. */
+    /* A restore may rename the nodes. A node of the cluster from before or after the restore (a relative) then knows
+     * this node by the wrong name, and is not compatible. Report such a node too. */
     if (is_compatible || cluster_identity_is_relative(&net->identity, &hello->identity))
         net->events.on_contacted(hello->node, hello->name, &hello->identity, net->events.arg);
 }
@@ -433,8 +423,8 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
 {
     struct net *net = link->net;
 
-    /* Find the sender among the known peers, normally by its id. But a blank node (one without a cluster) does not know
-     * the real ids yet. So if either side is blank, go by the name. */
+    /* Find the sender among the known peers, normally by its id. But a blank node does not know the real ids yet. So if
+     * either side is blank, go by the name. */
     bool is_self_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
     bool has_ids = !is_self_blank && !is_peer_blank;
@@ -446,9 +436,8 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* Report the cluster of a node that has connected to this one. If this node is blank, it thus learns that a cluster
-     * exists, and does not create its own. Call report_caller even if the check has failed: a restore may rename the
-     * nodes, and a caller from before or after that restore must be noticed although it uses the wrong name. */
+    /* Call report_caller even if the check has failed: a restore may rename the nodes, and a node from before or after
+     * that restore must be noticed although it uses the wrong name. */
     err = check_compatible(net, hello, expected, why);
     if (expected == NULL)
         report_caller(net, hello, /* is_compatible */ err == OK);

@@ -1,12 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private declarations of the net module: struct net, its peers and their outgoing connections, and the functions that
- * the module's files call in each other. A HELLO is the handshake frame in which a node identifies itself (greet.c).
- * Thread: loop, except for atomic members and those guarded by a lock.
- *
- * Terms: A peer is another node, and a link is one TCP connection with it. A lane (enum hello_lane) is the purpose
- * of a link: MAIN for normal traffic, or INSTALL for copying a slot's data to a replica that is far behind. The
- * incarnation is the random id of a node's data directory, `boot` counts its starts, and the nonce is a random value
- * that it chooses at each start. */
+ * the module's files call in each other.
+ * Thread: loop, except for atomic members and those guarded by a lock. */
 #ifndef NET_INNER_H
 #define NET_INNER_H
 
@@ -45,7 +40,7 @@ enum net_outlet_state {
     NET_OUTLET_OPEN
 };
 
-/* An outlet is an outgoing connection with its send queue. It reconnects whenever the connection breaks. */
+/* An outlet reconnects whenever its link breaks. */
 struct net_outlet {
     struct net_peer *peer;
     enum hello_lane lane;
@@ -91,8 +86,7 @@ struct net_peer {
         dropped, waiting_bytes, connects, garbage;
 };
 
-/* Creates a peer that is not connected yet (see net_peer_start). is_newer is true for a peer that this node's member
- * table does not list; that peer may have a newer table. */
+/* Creates a peer that is not connected yet (see net_peer_start). */
 struct net_peer *net_peer_new(struct net *net, const struct net_member *member, bool is_newer);
 /* Closes the peer's links without callbacks, and frees the peer. */
 void net_peer_free(struct net_peer *peer);
@@ -104,7 +98,7 @@ void net_peer_start(struct net_peer *peer);
 /* Forgets how the peer has identified itself, closes all connections with the peer, and reconnects. Called when the
  * earlier handshakes are outdated: the peer has another data directory, or this node has a new identity. */
 void net_peer_reset(struct net_peer *peer);
-/* Attaches an accepted link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
+/* Attaches an inbound link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
  * lane. Also reconnects this node's own links to the peer if needed, and reports the peer as down or up. `version` is
  * the protocol version that the link will use. */
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello,
@@ -113,7 +107,7 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
  * it was the MAIN link, the peer is now down. */
 void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause,
                               const struct why *why);
-/* Passes a frame from an accepted, open link to on_packet or on_frame (struct net_events). After an error the link
+/* Passes a frame from an open inbound link to on_packet or on_frame (struct net_events). After an error the link
  * is closed. */
 enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why);
 struct net_outlet *net_peer_outlet(struct net_peer *peer, enum hello_lane lane);
@@ -186,9 +180,9 @@ struct net {
 };
 
 struct net_peer *net_find_peer(const struct net *net, node_id id);
-/* Adds a peer for the sender of a HELLO that belongs to this cluster, but is missing from this node's member table. The
- * table may be outdated, and this "newer peer" can then deliver the current one. Returns NULL if there are too many
- * peers, if the sender's address is too long, or if the sender has the name of a removed member. */
+/* Adds a peer for the sender of a HELLO that belongs to this cluster, but is missing from this node's member table.
+ * Returns NULL if there are too many peers, if the sender's address is too long, or if the sender has the name of a
+ * removed member. */
 struct net_peer *net_add_newer_peer(struct net *net, const struct hello *hello);
 /* Whether the node was removed from the cluster. */
 bool net_is_removed(const struct net *net, node_id id);

@@ -10,7 +10,7 @@ enum {
     NET_SOFTWARE_MAX_BYTES = 31, /* version of the build, as peers report it */
     NET_CLUSTER_ID_MAX_BYTES = 128,
     NET_ZONE_MAX_BYTES = 64,
-    NET_NONCE_BYTES = 16,  /* the nonce, a random value that a node chooses at each start (greet.c) */
+    NET_NONCE_BYTES = 16,  /* see greet.c */
     NET_ADDRESSES_MAX = 8, /* addresses used per host name; further ones are ignored */
 
     /* ---- send queue of a link ---- */

@@ -2,7 +2,7 @@
 /* Runs one TCP connection between two nodes of the cluster (link.h): connects, sends and receives frames, and detects a
  * dead peer.
  *
- * States: CONNECTING -> GREETING -> OPEN, or ENDING after a refused handshake. Without TLS, accepted links start in
+ * States: CONNECTING -> GREETING -> OPEN, or ENDING after a refused handshake. Without TLS, inbound links start in
  * GREETING. With TLS all links start in CONNECTING, and no frames are read until the other side has shown a
  * certificate of a node of this cluster.
  *
@@ -17,12 +17,7 @@
  * urgent frames can overtake the rest of the queue. With TLS everything goes through the bufferevent.
  *
  * The owner may close a link in its own callbacks. The link is then freed after the callback has returned
- * (is_in_callback, is_closed).
- *
- * Terms: A link is one such connection. A frame is the unit of data on it, and the HELLO is the first frame, in
- * which a node identifies itself. The owner is the code that created the link and gets its callbacks (struct
- * net_link_owner). The output buffer is that of libevent's bufferevent. An accepted link is pending until its HELLO
- * is accepted. COUNT and COUNT_SET update the statistics that net_get_status reports. */
+ * (is_in_callback, is_closed). */
 #include "net/link.h"
 
 #include <errno.h>
@@ -49,7 +44,7 @@ enum { DIRECT_READ_BYTES = 64 * 1024 };
 /* Frees the link now. While a callback of the link may be running, use net_link_free instead. */
 static void link_destroy(struct net_link *link)
 {
-    /* An accepted link counts as pending until its handshake has succeeded. */
+    /* An inbound link counts as pending until its handshake has succeeded. */
     if (!link->is_outgoing && !link->was_opened)
         link->net->pending_count--;
 
@@ -452,7 +447,7 @@ void net_link_open(struct net_link *link)
     assert(link->state == NET_LINK_GREETING);
     link->state = NET_LINK_OPEN;
 
-    /* An accepted link is no longer pending. */
+    /* An inbound link is no longer pending. */
     if (!link->is_outgoing && !link->was_opened)
         link->net->pending_count--;
     link->was_opened = true;
@@ -460,8 +455,7 @@ void net_link_open(struct net_link *link)
     /* The other side is known, so it may send all kinds of frames, and more bytes at a time. */
     frame_reader_trust(&link->reader);
 
-    /* A peer may have joined the cluster so recently that this node's member table lacks it. Such a peer is admitted
-     * only to deliver the newer table, so the reader discards frames that are too large to be one. 0 means no limit. */
+    /* A newer peer may only deliver its member table, so discard frames that are too large to be one. 0: no limit. */
     link->reader.skip_above_bytes = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
 }

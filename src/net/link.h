@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One TCP connection, with or without TLS: reads and writes frames, sends pings, and closes the connection if the
  * handshake is slow or the other side is silent. The owner of the link (peer.c, listen.c or probe.c) handles the
- * frames, including the HELLO, with which each side identifies itself.
+ * frames, including the HELLO.
  * Thread: loop. Private to the module. */
 #ifndef NET_LINK_H
 #define NET_LINK_H
@@ -48,7 +48,7 @@ struct net_link {
     bool is_closed;            /* free the link when that callback returns */
     bool was_opened;           /* the handshake has succeeded: the link is or was NET_LINK_OPEN */
     bool is_in_connect_call;   /* bufferevent_socket_connect is running */
-    enum hello_lane lane;      /* on an accepted link, set after the HELLO */
+    enum hello_lane lane;      /* on an inbound link, set after the HELLO */
     struct net_peer *peer;     /* borrowed; NULL: unknown */
     struct net_outlet *outlet; /* borrowed; if is_outgoing */
     void *arg;                 /* for the owner */

@@ -3,11 +3,7 @@
  *
  * Anyone can connect, so a connection gets few resources until it has identified itself: NET_HANDSHAKE_MS of time, and
  * memory for one HELLO. At most NET_PENDING_MAX such connections are open. At this limit the oldest is closed,
- * preferably one that is not from a peer's address, so that idle connections cannot keep a peer out.
- *
- * Terms: A link is one TCP connection, and a peer is another node. The HELLO is the first frame on a link, in which
- * the connecting node identifies itself. An accepted link is pending until its HELLO is accepted. A probe is a
- * connection that only asks which node listens here (probe.c). */
+ * preferably one that is not from a peer's address, so that idle connections cannot keep a peer out. */
 #include <errno.h>
 #include <event2/listener.h>
 #include <inttypes.h>
@@ -38,8 +34,8 @@ static void refuse_link(struct net_link *link, enum err err, const struct why *w
     reply_and_close(link, (struct hello_reply){.err = err, .text = bytes_of_string(why->text)});
 }
 
-/* Handles the first frame of an accepted link, which must be a HELLO. Normally the link then becomes the sender's
- * incoming connection. A probe or a refused sender only gets a reply.
+/* Handles the first frame of an inbound link, which must be a HELLO. Normally the link then becomes the sender's
+ * inbound link. A probe or a refused sender only gets a reply.
  *
  * An error makes the caller close the link at once, and is returned only for a malformed frame. A refusal returns OK,
  * because the link must stay open until the reply is sent. */
@@ -89,7 +85,7 @@ static enum err handle_refusal(struct net_link *link, const struct frame *frame,
     return OK;
 }
 
-/* Receives the frames of an accepted link. The first is the peer's HELLO. A HELLO_REPLY after it means that the peer
+/* Receives the frames of an inbound link. The first is the peer's HELLO. A HELLO_REPLY after it means that the peer
  * refuses this node's answer. Everything else is normal traffic. */
 static enum err on_incoming_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
@@ -100,21 +96,21 @@ static enum err on_incoming_frame(struct net_link *link, const struct frame *fra
     return net_peer_receive(link->peer, link, frame, why);
 }
 
-/* Called after the TLS handshake of an accepted link. There is nothing to do, because the connecting side sends the
+/* Called after the TLS handshake of an inbound link. There is nothing to do, because the connecting side sends the
  * first frame. */
 static void on_incoming_connected(struct net_link *link)
 {
     (void)link;
 }
 
-/* Called when an accepted link has room for more data. There is nothing to do, because such a link has no send
+/* Called when an inbound link has room for more data. There is nothing to do, because such a link has no send
  * queue: this node sends on the links that it has made itself. */
 static void on_incoming_writable(struct net_link *link)
 {
     (void)link;
 }
 
-/* Called when an accepted link has closed. Detaches it from its peer. For a link that had no peer yet, logs only
+/* Called when an inbound link has closed. Detaches it from its peer. For a link that had no peer yet, logs only
  * invalid data and a failed TLS handshake; refuse_link has logged a refused HELLO. */
 static void on_incoming_closed(struct net_link *link, enum net_close cause, const struct why *why)
 {
@@ -124,7 +120,7 @@ static void on_incoming_closed(struct net_link *link, enum net_close cause, cons
         log_every(NET_LOG_EVERY_MS, LOG_LEVEL_WARN, "net", "closing a connection that sent invalid data",
                   "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
     } else if (cause == NET_CLOSE_REFUSED && why->err == ERR_WRONG_IDENTITY && link->state == NET_LINK_CONNECTING) {
-        /* An accepted link is CONNECTING only during its TLS handshake. */
+        /* An inbound link is CONNECTING only during its TLS handshake. */
         log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "refusing a connection without a valid certificate",
                   "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
     }
@@ -152,11 +148,10 @@ static bool is_from_peer(const struct net_link *link)
 {
     const struct net *net = link->net;
     for (uint32_t i = 0; i < net->peers_count; i++) {
-        /* Skip a newcomer that this node's table of members does not list yet. */
         if (net->peers[i]->is_newer)
             continue;
 
-        /* The outlet is this node's own connection to the peer. It has the peer's resolved addresses. */
+        /* The outlet has the peer's resolved addresses. */
         const struct net_addresses *known = &net_peer_outlet(net->peers[i], HELLO_LANE_MAIN)->addresses;
         for (unsigned k = 0; k < known->count; k++)
             if (is_from_host(link, &known->items[k]))

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The event loop of a node, on libevent (loop.h).
  *
- * Terms: A turn is one call of on_turn, in which the user of the loop does its work after a batch of events. A job
- * is a function call that any thread has queued with net_post; it runs in the loop's thread before the next turn.
- * loop->owner records which thread runs the loop, for net_loop_is_here.
+ * A *task* is a function that any thread has queued with net_post. It runs in the loop's thread before the next turn.
  *
  * net_loop_wake avoids system calls: `is_turn_wanted` means that a turn was requested, `is_asleep` that the loop is
  * in epoll_wait or about to enter it. A thread that wakes the loop sets is_turn_wanted, then reads is_asleep; the
@@ -32,7 +30,6 @@
 
 enum { LOOP_MAGIC = 0x4c4f4f50, SLEEP_MAX_MS = 60000, POLLS_MAX = 64 };
 
-/* A call that net_post has queued. */
 struct net_job {
     void (*fn)(void *arg);
     void *arg;
@@ -50,7 +47,7 @@ struct net_loop {
     atomic_bool is_turn_wanted, is_asleep, is_stopping;
     atomic_bool has_jobs; /* avoids taking the lock if there are none */
     struct mutex lock;
-    struct net_job *first_job, **jobs_tail; /* under lock; owned. jobs_tail: where the next job is linked */
+    struct net_job *first_job, **jobs_tail; /* under lock; owned. jobs_tail: where the next task is linked */
     struct thread_owner owner;
     struct thread thread;
 };
@@ -128,13 +125,12 @@ enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loo
     return OK;
 }
 
-/* Runs the calls that net_post has queued. */
 static void run_jobs(struct net_loop *loop)
 {
     if (!atomic_exchange(&loop->has_jobs, false))
         return;
 
-    /* Take the whole list, and run it without the lock, because a job may post another one. */
+    /* Take the whole list, and run it without the lock, because a task may post another one. */
     mutex_lock(&loop->lock);
     struct net_job *job = loop->first_job;
     loop->first_job = NULL;
@@ -155,7 +151,7 @@ void net_loop_free(struct net_loop *loop)
         return;
     assert(!loop->thread.is_started);
 
-    /* Repeat until no job is left, because a job may post another one. */
+    /* Repeat until no task is left, because a task may post another one. */
     while (atomic_load(&loop->has_jobs))
         run_jobs(loop);
 

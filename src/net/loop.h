@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An event loop in one thread, for sockets, timers and calls posted by other threads. After each batch of events it
+/* An event loop in one thread, for sockets, timers and tasks posted by other threads. After each batch of events it
  * calls on_turn once, so that the work of several packets and posts is done, and its results are sent, together.
  *
  * Thread: the one that runs the loop ("loop"), unless a function says otherwise. Before the loop starts and after it
@@ -24,7 +24,7 @@ typedef uint64_t net_on_turn(void *arg);
 /* Creates a loop that does not run yet. It will call on_turn(arg) after each batch of events. on_turn may be NULL, and
  * arg is borrowed. Errors: ERR_IO  no descriptors left */
 MUST_USE enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loop, struct why *why);
-/* Frees a loop that has stopped, after running the jobs that are still queued. loop may be NULL. */
+/* Frees a loop that has stopped, after running the tasks that are still queued. loop may be NULL. */
 void net_loop_free(struct net_loop *loop);
 
 /* Runs the loop in the calling thread, until net_loop_stop is called, or on_turn returns 0 instead of the time of its

@@ -1,15 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The entry points of the network between the nodes of a cluster (net.h). This file starts and stops the network, keeps
  * a record of each other node, queues outgoing data, and reports the status. peer.c manages the connections to each
- * node.
- *
- * Terms: A member is a node in the cluster's member table, and a peer is this module's record of another node. A
- * newer peer has connected although the table lacks it; it may bring a newer table. A link is one TCP connection,
- * and an outlet is an outgoing link with its send queue. Each peer has two outlets (enum hello_lane): MAIN, and
- * INSTALL, which copies a slot's data to a replica that is far behind. Each send queue has an urgent and a bulk lane
- * (enum net_lane). A packet is a Raft message, and a frame is the unit on the wire. A HELLO is the frame in which a
- * node identifies itself when it connects. A node's `incarnation` is the id of its data directory, and `boot` counts
- * its starts. */
+ * node. */
 #include "net/net.h"
 
 #include <stdio.h>
@@ -91,8 +83,7 @@ static void close_idle_install_link(struct net_peer *peer, uint64_t now_ms)
 
 static void drop_peer(struct net *net, uint32_t at);
 
-/* Handles the newer peers: nodes of this cluster that have connected although this node's member table lacks them.
- * Reports those that are still connected to on_contacted, and drops the others. */
+/* Reports the newer peers that are still connected to on_contacted, and drops the others. */
 static void check_newer_peers(struct net *net)
 {
     /* Go backwards, because dropping a peer moves those after it. */
@@ -168,9 +159,8 @@ static enum err check_options(const struct net_options *options, struct why *why
     return OK;
 }
 
-/* Copies the nonces for this node's HELLOs. A nonce is a random value that a node chooses at each start; peers use
- * them to recognize an old copy of its data directory. net->nonce gets the nonce of this start, and net->starts the
- * first bytes of each earlier one, newest first. */
+/* Copies the nonces for this node's HELLOs. net->nonce gets the nonce of this start, and net->starts the first bytes of
+ * each earlier one, newest first. */
 static void copy_start_nonces(struct net *net, const struct net_options *options)
 {
     /* options->starts has the nonce of this start, followed by the earlier ones. If it is empty, choose a nonce
@@ -509,7 +499,7 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
            kind == FRAME_CLOCK || kind == FRAME_NOTIFICATION);
     assert(body.len <= frame_max_bytes(kind));
 
-    /* Choose the connection: copies of a slot's data have their own. */
+    /* Choose the connection: installs have their own. */
     enum hello_lane lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
     struct net_outlet *outlet = outlet_for_sending(net, to, lane);
     if (outlet == NULL)
@@ -538,7 +528,7 @@ bool net_is_congested(const struct net *net, node_id to)
            net_sendq_bytes(&net_peer_outlet(peer, HELLO_LANE_MAIN)->sendq, NET_BULK) > net->bulk_max_bytes / 4;
 }
 
-/* If the outlet is open, completes ("seals") the frames in its send queue and passes them to its link. */
+/* If the outlet is open, seals the frames in its send queue and passes them to its link. */
 static void flush_outlet(struct net_outlet *outlet)
 {
     if (outlet->state != NET_OUTLET_OPEN)

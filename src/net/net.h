@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connections between the nodes of a cluster. Each node connects to every other node and sends on that connection; it
- * receives on the connections that the others make. A frame is the unit on the wire. A packet is a Raft message;
- * packets travel inside frames. Each connection begins with a handshake, in which both sides identify themselves in a
- * HELLO frame.
+ * receives on the connections that the others make.
  *
  * Delivery is not reliable: when a connection breaks, packets and frames that were already accepted for sending may
  * be lost.
@@ -32,14 +30,13 @@ struct net_member {
     node_id id;
     char name[NAME_SIZE];
     char address[NET_ADDRESS_MAX_BYTES]; /* host:port of its peer listener */
-    /* incarnation: the random id that the node's data directory got when it was created. boot: its start counter,
-     * which grows with each start of the node. Both are from earlier handshakes, and 0 if unknown. A peer with
-     * another incarnation or a lower boot is refused. */
+    /* Both are from earlier handshakes, and 0 if unknown. A peer with another incarnation or a lower boot is
+     * refused. */
     uint64_t incarnation, boot;
     bool is_removed; /* removed from the cluster: connections with this id are refused */
     /* Being removed. If another member has the same name, a lookup by name prefers that one (members_find_named). */
     bool is_leaving;
-    bool has_nonce; /* `nonce` is known: the random value that the node chose at start number `boot` */
+    bool has_nonce; /* `nonce` is known for the start number `boot` */
     uint8_t nonce[NET_NONCE_BYTES];
 };
 
@@ -97,7 +94,7 @@ struct net_events {
     void *arg; /* borrowed */
 };
 
-/* PEM files for TLS between nodes. tls.h describes the certificates. */
+/* PEM files for TLS between nodes. README.md describes the certificates. */
 struct net_tls_files {
     const char *authority, *certificate, *key;
     const char *revoked; /* certificate revocation lists; NULL, "": none */
@@ -151,8 +148,8 @@ uint16_t net_port(const struct net *net); /* port of the listener. Thread: any *
 
 /* Call this when the member table has changed. It connects to new members, and disconnects from nodes that are no
  * longer members. It reconnects to a member that has a new address or a new data directory (`incarnation`). If a
- * member's `incarnation` or `boot` (its count of starts) is 0, the value known so far is kept.
- * Must not be called from on_peer_up or on_peer_down: use net_post (loop.h). */
+ * member's `incarnation` or `boot` is 0, the value known so far is kept. Must not be called from on_peer_up or
+ * on_peer_down: use net_post (loop.h). */
 void net_set_members(struct net *net, const struct net_member *members, uint32_t count);
 
 /* Sets the cluster that this node's data directory now belongs to, and this node's id in it. Forgets each peer's
@@ -168,8 +165,8 @@ MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane lane, c
  * RESPONSE, DIGESTS, NOTIFICATION, CLOCK or INSTALL. Returns false, and drops the frame, if there is no connection or
  * the queue is full. */
 MUST_USE bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body);
-/* Returns whether INSTALL frames for the peer are still queued, or not yet acknowledged by its kernel. These frames
- * copy a slot's data to a replica that is far behind. Other frames do not count. */
+/* Returns whether INSTALL frames for the peer are still queued, or not yet acknowledged by its kernel. Other frames do
+ * not count. */
 bool net_is_sending_install(const struct net *net, node_id to);
 /* Returns whether the frames that are queued for the peer take more than a quarter of bulk_max_bytes. */
 bool net_is_congested(const struct net *net, node_id to);

@@ -1,23 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manages the connections with one other node, a peer.
+/* Manages the connections with one peer.
  *
- * Terms: A link is one TCP connection. It begins with a handshake, in which each side identifies itself in a HELLO
- * frame. Its lane is its purpose: MAIN for normal traffic, INSTALL for copying a slot's data to a replica that is
- * far behind. An outlet is an outgoing link with its send queue; it reconnects when the link breaks. The incarnation
- * is the random id of a node's data directory, `boot` counts its starts, and the nonce is a random value that it
- * chooses at each start. A blank node belongs to no cluster yet. A newer peer is missing from this node's member
- * table, and may bring a newer one. The owner is the user of this module (net->events).
+ * The *owner* is here the user of this module (net->events).
  *
  * A peer has an outlet for each lane: MAIN is always connected, and INSTALL only while there are frames to send.
  * peer->incoming has the links that the peer made to this node. States of an outlet:
  *
  *     BACKOFF -> RESOLVING (the host name) -> CONNECTING (tries each address) -> OPEN -> BACKOFF
  *
- * The back-off delay is random and doubles up to NET_BACKOFF_MAX_MS. The delay is reset when a connection has been
- * open for NET_STEADY_MS. A HELLO from the peer cuts a running delay short. An INSTALL outlet with nothing to send
- * is OFF. The host name is resolved each time, because a restarted container may have another address. If the lookup
- * fails, the previous addresses are tried. If no address answers, the source IP of the peer's incoming connection is
- * tried. When a connection breaks, its send queue is cleared.
+ * The back-off delay is random and doubles up to NET_BACKOFF_MAX_MS. The delay is reset when a connection has been open
+ * for NET_STEADY_MS. A HELLO from the peer cuts a running delay short. An INSTALL outlet with nothing to send is OFF.
+ * The host name is resolved each time, because a restarted container may have another address. If the lookup fails, the
+ * previous addresses are tried. If no address answers, the remote IP of the peer's inbound link is tried. When a
+ * connection breaks, its send queue is cleared.
  *
  * A peer is up while the MAIN links in both directions are open, unless it is a newer peer. update_up_state tells
  * the owner of each change. The owner must not remove the peer while it is being told (see net_set_members). */
@@ -111,7 +106,7 @@ void net_outlet_connect_now(struct net_outlet *outlet)
 
 /* ---- outlets: connecting -------------------------------------------------------------------------- */
 
-/* Adds the source IP of the peer's incoming connection to the addresses to try, and returns whether it did.
+/* Adds the remote IP of the peer's inbound link to the addresses to try, and returns whether it did.
  *
  * After the peer's container restarts, DNS may return its old address for a while. The peer can still connect to this
  * node, and so shows its new address. A blank peer gets no such fallback: it is trusted only if it answers at its
@@ -125,7 +120,7 @@ static bool outlet_add_source_address(struct net_outlet *outlet)
 
     if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX)
         return false;
-    /* Combine the link's source IP with the port of the peer's configured address. */
+    /* Combine the link's remote IP with the port of the peer's configured address. */
     if (!net_address_of_caller(in->remote, peer->address, &source))
         return false;
 
@@ -264,9 +259,8 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
     bool is_by_peer = is_from_own_cluster(link->net, &reply->hello);
     net_report_refused(link->net, outlet->peer->id, is_by_peer, reply->err, why.text);
 
-    /* A restore from a backup creates a new cluster, a "relative" of the old one. Only one of them may serve clients.
-     * So tell the owner if the refusing node belongs to a relative of this cluster. The owner compares the
-     * `standing` of both clusters (wire/identity.h) to decide which one stops. */
+    /* Tell the owner if the refusing node belongs to a relative of this cluster. The owner compares the `standing` of
+     * both clusters (wire/identity.h) to decide which one stops. */
     const struct net_events *events = &link->net->events;
     if (events->on_relative != NULL && net_greet_is_relative(link, &reply->hello))
         events->on_relative(outlet->peer->id, &reply->hello.identity, reply->hello.standing, events->arg);
@@ -289,7 +283,7 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
              outlet->link->remote, lane_name(outlet->lane));
 
     /* Send the frames that were queued while connecting. Only an INSTALL outlet can have any. */
-    net_sendq_seal(&outlet->sendq); /* completes the frames, so that they can be sent */
+    net_sendq_seal(&outlet->sendq);
     net_link_pump(outlet->link, &outlet->sendq);
     update_up_state(peer, /* is_gone */ false);
 }

@@ -2,10 +2,7 @@
 /* Finds out which node listens at an address, before that node is a member. A probe connects to each address of the
  * host until one replies to its HELLO. The other side usually refuses the handshake, because it does not know this
  * node, but its reply still identifies it. The connection is then closed. With TLS the other side must show a valid
- * certificate.
- *
- * Terms: A link is one TCP connection. A HELLO is the frame in which a node identifies itself; the reply to it
- * contains the HELLO of the other side. */
+ * certificate. */
 #include <stdlib.h>
 #include <string.h>
 

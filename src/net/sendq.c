@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The send queue of a connection between two nodes (sendq.h).
  *
- * Terms: A packet is a Raft message. A frame is the unit on the wire, and may hold many packets. The queue has two
- * lanes, urgent and bulk, and each encodes its frames into a buffer. The last frame in the buffer is open while
- * packets can still be added to it. Sealing completes that frame and moves the buffer to the lane's list of sealed
- * frames, from which it is passed to libevent without a copy. */
+ * The queue has two lanes, urgent and bulk, and each encodes its frames into a buffer. The last frame in the buffer is
+ * open while packets can still be added to it. Sealing completes that frame and moves the buffer to the lane's list of
+ * sealed frames, from which it is passed to libevent without a copy. */
 #include "net/sendq.h"
 
 #include <event2/buffer.h>

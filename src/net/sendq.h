@@ -11,7 +11,7 @@
 
 struct evbuffer;
 
-/* One or more sealed frames. A frame is sealed when it is complete and ready to be sent. */
+/* One or more sealed frames. */
 struct net_sealed {
     struct net_sealed *next;
     uint8_t *data; /* owned */
@@ -47,7 +47,7 @@ MUST_USE bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane, 
 MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane, uint8_t kind, struct bytes body,
                                   size_t bytes_in_link);
 
-/* Seals all frames: completes them, so that no more packets are added to them and net_sendq_move can take them. */
+/* *Seals* all frames: completes them, so that no more packets are added to them and net_sendq_move can take them. */
 void net_sendq_seal(struct net_sendq *sendq);
 bool net_sendq_has_sealed(const struct net_sendq *sendq);
 /* Moves sealed frames to out without a copy, urgent ones first, until out has target_bytes or more. Returns the number

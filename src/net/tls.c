@@ -4,9 +4,7 @@
  * Sessions are never resumed, so every new connection checks the certificate. Open connections stay open when a
  * certificate expires. A connection may end without close_notify: frames have their own lengths and checksums.
  *
- * Terms: A certificate names its node in the URI "lethe://CLUSTER_ID/NAME". An authority is a certificate authority
- * (CA), and a list is a certificate revocation list (CRL). A context (SSL_CTX) holds the loaded files, and a session
- * (SSL) is the state of one connection. A fault is one of OpenSSL's X509_V_ERR codes. */
+ * A fault is here one of OpenSSL's X509_V_ERR codes. */
 #include "net/tls.h"
 
 #include <inttypes.h>

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* TLS between nodes. Both sides need a certificate from the cluster's own certificate authority, with a URI among
- * its subject alternative names for each node that may use it:
- *
- *     lethe://<cluster id>/<node name>
- *
- * Host names in certificates are ignored. Private to the module. Thread: any, except open and close. */
+/* TLS between nodes. README.md describes the certificates. Private to the module. Thread: any, except open and
+ * close. */
 #ifndef NET_TLS_H
 #define NET_TLS_H
 
