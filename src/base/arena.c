@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An arena is an allocator for objects that are all freed together, such as those of one request. It takes memory from
- * the heap in large blocks (chunks). An allocation advances an offset in the newest chunk. */
+/* An arena takes memory from the heap in large blocks (chunks). An allocation advances an offset in the newest
+ * chunk. */
 #include "base/arena.h"
 
 #include <stdlib.h>

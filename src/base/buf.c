@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The growing byte buffer and the bounds-checked reader on which all binary formats are built.
- *
- * Terms: A varint is an unsigned number in 1 to 10 bytes (LEB128). Each byte has 7 bits of the number, the lowest
- * first, and its high bit says that another byte follows. A block is a varint with a length, and then that many
- * bytes. */
+/* The growing byte buffer and the bounds-checked reader on which all binary formats are built. */
 #include "base/buf.h"
 
 #include <endian.h>

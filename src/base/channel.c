@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates the name of a channel (a sequence of messages), and computes its hash and its slot (shard). */
+/* Validates the name of a channel, and computes its hash and its slot. */
 #include "base/channel.h"
 
 #include "base/crc.h"

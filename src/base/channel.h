@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Channel names (type and id), the slot of a channel, and message ids. Thread: any.
- *
- * Terms: A channel is a named sequence of messages. A slot is a shard: a part of the channels, with its own Raft
- * log. The log index of an entry is its number in that log. To forget an empty channel is to remove it together with
- * its name. */
+/* Channel names (type and id), the slot of a channel, and message ids. Thread: any. */
 #ifndef BASE_CHANNEL_H
 #define BASE_CHANNEL_H
 
@@ -17,8 +13,8 @@ struct channel {
     struct bytes id; /* borrowed; channel_check says what it may be */
 };
 
-/* Returns the slot (shard) of a channel: the CRC-32 of its id modulo slot_count. The type has no effect. Stored data
- * depends on the result, so it must not change. */
+/* Returns the slot of a channel: the CRC-32 of its id modulo slot_count. The type has no effect. Stored data depends on
+ * the result, so it must not change. */
 uint32_t channel_slot(struct channel channel, uint32_t slot_count);
 /* Checks an id: 1 to 255 bytes of UTF-8 without control characters, and neither "." nor "..".
  * Errors: ERR_BAD_CHANNEL, with the reason in why */
@@ -28,8 +24,8 @@ static inline bool channel_is_equal(struct channel a, struct channel b)
     return a.type == b.type && bytes_is_equal(a.id, b.id);
 }
 
-/* The pseudo-channel under which each slot stores the dedup rows of its forgotten channels. A dedup row lets a slot
- * recognize a message that is sent again. channel_check refuses this id, so no client can name it. */
+/* The pseudo-channel under which each slot stores the dedup rows of its forgotten channels. channel_check refuses this
+ * id, so no client can name it. */
 #define CHANNEL_FORGOTTEN ((struct channel){0, bytes_of(".", 1)})
 /* Returns 52 bits of a hash of type and id, never 0. Use it only for tables in memory. */
 uint64_t channel_hash(struct channel channel);
@@ -37,8 +33,7 @@ uint64_t channel_hash(struct channel channel);
 /* The size of selection.foreign_consumers (selection.h) if it lists all consumers of a cluster. */
 enum { FOREIGN_CONSUMERS_MAX_BYTES = 512 };
 
-/* Identifies a forgotten channel, whose name was removed. Delete records and the change feed have this in place of
- * the name. */
+/* Identifies a forgotten channel. Delete records and the change feed have this instead of the name. */
 struct channel_trace {
     uint64_t number; /* row_channel.number: unique in the slot, and not derived from the name */
     bool is_last;    /* this delete record is the one that removed the channel */

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The codec functions for single values. Each one works in both directions: a writing codec appends *value to
- * codec->out, and a reading codec fills *value in from codec->in. Only reading checks the limit `max`. After invalid
- * input, codec->in.failed is set, and all later values are read as 0 or empty. Integers wider than a byte are stored
- * as varints (buf.h). */
+/* The codec functions for single values. Integers wider than a byte are stored as varints (buf.h). */
 #include "base/codec.h"
 
 #include <string.h>
@@ -142,8 +139,8 @@ void codec_err(struct codec *codec, enum err *value)
         return;
     }
 
-    /* A newer node may reply with a slug (the name of an error) that this build does not know. This node then cannot
-     * tell whether its request was applied, which is what ERR_OUTCOME_UNKNOWN means.
+    /* A newer node may reply with a slug that this build does not know. This node then cannot tell whether its request
+     * was applied, which is what ERR_OUTCOME_UNKNOWN means.
      *
      * err_from_slug does not fail for an unknown slug, but returns ERR_INTERNAL. So convert its result back: only a
      * known slug comes out the same. */

@@ -87,13 +87,13 @@ void codec_rest(struct codec *codec, struct bytes *value);
 /* Writes or reads the C string in `value`, an array of `size` bytes. Reading fails if the string and its final NUL do
  * not fit into the array, or if the string has a NUL inside. */
 void codec_string(struct codec *codec, char *value, size_t size);
-/* An error code, stored as its slug (its stable name in base/err.h). OK is stored as an empty string. An unknown
- * slug is read as ERR_OUTCOME_UNKNOWN. */
+/* An error code, stored as its slug. OK is stored as an empty string. An unknown slug is read as
+ * ERR_OUTCOME_UNKNOWN. */
 void codec_err(struct codec *codec, enum err *value);
 /* The type and id of a channel. With may_be_none, an empty id is accepted and means no channel. */
 void codec_channel(struct codec *codec, struct channel *value, bool may_be_none);
-/* What identifies a forgotten channel (one that was removed together with its name) in place of that name. In a
- * record, it follows the channel only if the channel's id is empty. */
+/* What identifies a forgotten channel in place of its name. In a record, it follows the channel only if the channel's
+ * id is empty. */
 void codec_trace(struct codec *codec, struct channel_trace *value);
 /* Writes or reads an array of at most `max` ranges, which must ascend and not overlap. Reading allocates the array in
  * the codec's arena. */

@@ -1,15 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A consumer is a named client that follows the stream of new messages and deletes (the change feed). This file
- * validates, encodes and compares the records that describe consumers, and finds out which deletes concern a consumer.
- *
- * Terms:
- * - A consumer's filter chooses the channels that it reads, by their type and a prefix of their ids. Its cursor says,
- *   for each slot (shard), up to which index of the slot's Raft log it has confirmed the changes. Its owner is the
- *   access token that created it.
- * - `stated` is a consumer as a request describes it.
- * - A selection chooses the messages of a delete (selection.h). A consumer is
- *   foreign to a selection if its prefix excludes all channels of the selection.
- * - To forget a channel is to remove it together with its name. */
+/* Validates, encodes and compares the records that describe consumers, and finds out which deletes concern a
+ * consumer. */
 #include "base/consumer.h"
 
 #include "base/hash.h"

@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A consumer is a named reader of the change feed, the stream of all new messages and deletes. Slot 0 stores its
- * name, its filter and its cursor, so that the cluster can tell which deletes the consumer has confirmed.
- * Thread: any.
- *
- * Terms: A slot is a shard with its own Raft log; a log index is the number of an entry in that log. A consumer
- * confirms changes by storing a cursor that lies after them. To forget a channel is to remove it together with its
- * name. */
+/* Slot 0 stores the name, the filter and the cursor of each consumer, so that the cluster can tell which deletes the
+ * consumer has confirmed.
+ * Thread: any. */
 #ifndef BASE_CONSUMER_H
 #define BASE_CONSUMER_H
 
@@ -81,8 +77,9 @@ MUST_USE enum consumer_outcome consumer_check_same(const struct consumer *stored
 /* Returns a number that stands for a consumer, and so for its filter, but is not derived from any name. A consumer that
  * is created again, or starts again after a restore, gets another one. The value is stored, and must not change. */
 uint64_t consumer_id(const struct consumer_state *state);
-/* Lists the consumers that cannot have read any message of the selection. For example, a consumer with the prefix
- * "shop-" never sees the channel "room-1". Returns their ids, each as 8 little-endian bytes, allocated in arena.
+/* Lists the consumers that are *foreign* to the selection: they cannot have read any of its messages. For example, a
+ * consumer with the prefix "shop-" never sees the channel "room-1". Returns their ids, each as 8 little-endian bytes,
+ * allocated in arena.
  *
  * A delete job stores this list, so that it does not wait for these consumers to confirm its deletes. The list cannot
  * be computed later: a job that has ended may drop the channel names from its selection, as they can be personal

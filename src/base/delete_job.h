@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The states of a delete job, and the hash of its id. A delete job deletes the messages of a selection (selection.h)
- * in the background, in each slot (shard) separately. */
+/* The states of a delete job, and the hash of its id. */
 #ifndef BASE_DELETE_JOB_H
 #define BASE_DELETE_JOB_H
 

@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The origin of a delete: who asked for it, and why. It passes unchanged from the request to the delete record, and
- * from there to replies and certificates. A job (a delete across many channels) gives its origin to each delete that
- * it makes. Thread: any.
- *
- * Terms: A seq is the number of a message in its channel. An edit deletes the old payload of a message, so it has a
- * delete record too. An undo is a restore that takes back some deletes. The demand of a delete is all messages that
- * it asks to remove, even those that are already gone. To purge is to remove the bytes of deleted messages from the
- * files of a node. An erasure is a delete, an edit or a job with `erase`, which asks for a purge at once. */
+ * from there to replies and certificates. A job gives its origin to each delete that it makes. Thread: any. */
 #ifndef BASE_DELETE_ORIGIN_H
 #define BASE_DELETE_ORIGIN_H
 
@@ -14,9 +8,9 @@
 
 enum { DELETE_TEXT_MAX_BYTES = 256 }; /* limit of each text below, and of a job's id */
 
-/* The demand of a delete with `keep` (all but the newest messages) or `before` (a time). The ranges of its delete
- * record have only the messages that it found. The demand also covers those that were already gone, so that an undo
- * of an earlier delete does not bring them back. */
+/* The *demand* of a delete is all messages that it asks to remove. This struct has that of a delete with `keep` or
+ * `before`. The ranges of its delete record have only the messages that it found. The demand also covers those that
+ * were already gone, so that an undo of an earlier delete does not bring them back. */
 struct delete_demand {
     uint64_t last_seq;  /* the deleted messages up to this seq; 0: none */
     uint64_t before_ms; /* but only those from before this time; 0: all */
@@ -52,7 +46,8 @@ struct delete_origin {
     struct bytes operator_name, reason;
     /* If one request was split into several deletes: the log index of the previous one. 0 for the first. */
     uint64_t previous_index;
-    /* If this record describes an edit: the version of the message whose payload the edit replaced. Otherwise 0. */
+    /* An edit deletes the old payload, so it has a delete record too. In such a record: the version of the message
+     * whose payload the edit replaced. Otherwise 0. */
     uint64_t replaced_version;
     /* The request or the job is an erasure, which no restore may undo. Not set in the origin that a job stores. */
     bool erases;
@@ -75,7 +70,7 @@ static inline bool delete_is_edit(const struct delete_origin *origin)
     return origin->replaced_version != 0;
 }
 
-/* Whether a client asked for the delete, directly or with a job. Expiries and edits are not requested deletes. */
+/* Whether a client asked for the delete, directly or with a job. Expiries and edits are not *requested deletes*. */
 static inline bool delete_is_requested(const struct delete_origin *origin)
 {
     return !delete_is_by_retention(origin) && !delete_is_edit(origin);

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Looks up the slug (the stable name, such as "bad_json"), the sentence and the kind of an error code in the table
- * of err.h. */
+/* Looks up the slug, the sentence and the kind of an error code in the table of err.h. */
 #include "base/err.h"
 
 #include <assert.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A binary min-heap of deadlines in an array. The place of a node is its position, counted from 1; 0 means that it is
- * in no heap. The node at place p is nodes[p - 1]. Its parent has the place p / 2, and its children 2p and 2p + 1. */
+/* A binary min-heap of deadlines in an array. The position of a node is counted from 1; 0 means that it is in no heap.
+ * The node at position p is nodes[p - 1]. Its parent has the position p / 2, and its children 2p and 2p + 1. */
 #include "base/heap.h"
 
 #include <stdlib.h>
@@ -96,7 +96,7 @@ void heap_remove(struct heap *heap, struct heap_node *node)
     if (last == node)
         return;
 
-    /* The last node fills the gap. It may belong above or below that place. */
+    /* The last node fills the gap. It may belong above or below that position. */
     set_place(heap, last, place);
     sift_up(heap, last);
     sift_down(heap, last);

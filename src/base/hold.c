@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates, encodes, adds and removes legal holds, and finds the one that covers a channel.
- *
- * Terms: A legal hold keeps all messages of some channels from being deleted or edited. Its filter (a channel type,
- * and a channel id or a prefix of ids) says which channels it covers. A list of holds is sorted by name. */
+/* Validates, encodes, adds and removes legal holds, and finds the one that covers a channel. */
 #include "base/hold.h"
 
 #include "base/consumer.h"

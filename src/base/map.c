@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A hash map from byte strings to pointers.
  *
- * The keys and values are in an array of *entries*. A separate hash table, with linear probing, finds the entry of a
- * key. Each element of the table (a *place*) holds TABLE_EMPTY, TABLE_REMOVED, or the index of an entry plus 1. A
- * removed entry keeps its space in the array and in the table until map_put rebuilds both. Keys of up to 16 bytes are
- * stored in the entry; longer keys are allocated separately. */
+ * The keys and values are in an array of entries. A separate hash table, with linear probing, finds the entry of a key.
+ * Each bucket holds TABLE_EMPTY, TABLE_REMOVED, or the index of an entry plus 1. A removed entry keeps its space in the
+ * array and in the table until map_put rebuilds both. Keys of up to 16 bytes are stored in the entry; longer keys are
+ * allocated separately. */
 #include "base/map.h"
 
 #include <stdlib.h>
@@ -82,13 +82,13 @@ static uint32_t hash_of(struct bytes key)
     return (uint32_t)hash64_of(key, MAP_HASH_KEY);
 }
 
-/* Returns the key's place in the table, or NULL. */
+/* Returns the key's bucket, or NULL. */
 static uint32_t *find_place(const struct map *map, struct bytes key, uint32_t hash)
 {
     if (map->live_count == 0)
         return NULL;
 
-    /* A search goes on past removed places, because the key may have been stored behind them. */
+    /* A search goes on past removed buckets, because the key may have been stored behind them. */
     for (size_t at = hash & map->mask; map->table[at] != TABLE_EMPTY; at = (at + 1) & map->mask) {
         if (map->table[at] == TABLE_REMOVED)
             continue;
@@ -99,7 +99,7 @@ static uint32_t *find_place(const struct map *map, struct bytes key, uint32_t ha
     return NULL;
 }
 
-/* Enters entry `entry_index` at the first empty place from its hash on. The table always has one. */
+/* Enters entry `entry_index` at the first empty bucket from its hash on. The table always has one. */
 static void table_add(struct map *map, uint32_t hash, size_t entry_index)
 {
     size_t at = hash & map->mask;
@@ -129,7 +129,7 @@ static void rebuild(struct map *map)
     map->entries = alloc_resize(map->entries, map->capacity, sizeof(struct map_entry));
 
     free(map->table);
-    map->table = alloc_array(table_size, sizeof(uint32_t)); /* zeroed: all places are TABLE_EMPTY */
+    map->table = alloc_array(table_size, sizeof(uint32_t)); /* zeroed: all buckets are TABLE_EMPTY */
     map->mask = table_size - 1;
     for (size_t i = 0; i < map->entries_used; i++)
         table_add(map, map->entries[i].hash, i);

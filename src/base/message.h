@@ -22,7 +22,7 @@ struct message_body {
     struct bytes from_uid, client_msg_no, topic;
     uint8_t salt[MESSAGE_SALT_BYTES]; /* random, so that a hash reveals nothing about a deleted message */
     uint8_t payload_encoding;         /* enum payload_encoding in which the payload was sent; replies use the same */
-    /* three flags from the API of WuKongIM, a chat server: no_persist, red_dot, sync_once */
+    /* three flags from the API of WuKongIM: no_persist, red_dot, sync_once */
     uint8_t header[3];
     uint8_t setting;
     uint32_t expire_s;  /* time to live, counted from the message's timestamp; 0: none */

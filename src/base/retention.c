@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates and encodes retention rules, and computes the limits that apply to a channel.
- *
- * Terms: A retention rule limits the age, number or size of the messages in all channels that match its filter: a
- * channel type and a prefix of channel ids. struct retention_rules has all rules of a cluster, sorted by name, and
- * its legal holds (hold.h). Its revision counts the changes, so revision 0 has no rule and no hold. */
+/* Validates and encodes retention rules, and computes the limits that apply to a channel. */
 #include "base/retention.h"
 
 #include "base/consumer.h"
@@ -67,7 +63,7 @@ void retention_rule_fields(struct codec *codec, struct retention_rule *rule)
     codec_u32(codec, &rule->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
     codec_block(codec, &rule->channel_prefix, CHANNEL_ID_MAX_BYTES);
     CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes, &limits->max_idle_ms);
-    codec_bool(codec, &rule->is_of_limited_token); /* set with an access token for only some channels */
+    codec_bool(codec, &rule->is_of_limited_token);
     codec_check(codec, retention_check_rule(rule, NULL) == OK);
 }
 

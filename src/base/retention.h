@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Retention limits, and the rules that give them to many channels. Messages that exceed a limit of their channel, on
- * age, number or size, are deleted automatically. Thread: any. */
+/* Retention limits, and the rules that give them to many channels. Thread: any. */
 #ifndef BASE_RETENTION_H
 #define BASE_RETENTION_H
 
@@ -49,8 +48,7 @@ struct retention_rule {
     struct type_filter channel_type; /* filter: only channels of this type */
     struct bytes channel_prefix;     /* filter: only channels whose ids have this prefix */
     struct retention limits;
-    /* The rule was set with an access token that is limited to some channels. Limited tokens may change or remove only
-     * the rules that have this flag. */
+    /* The rule was set with a limited token. Limited tokens may change or remove only the rules that have this flag. */
     bool is_of_limited_token;
 };
 

@@ -1,11 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates and evaluates selections, the conditions that choose messages for a delete job, a count or an export.
- *
- * Terms: from_uid is the condition on the senders: a list of user names in one string, in ascending order, with
- * SELECTION_SEPARATOR between them. To withhold a name (of users, of a channel, or a prefix of channel ids) is to
- * remove it from the selection of a job that has ended, because it can be personal data. To forget a channel is to
- * remove it together with its name. token_prefix is the prefix of channel ids to which the access token of the
- * request is limited. */
+/* Validates and evaluates selections (selection.h). */
 #include "base/selection.h"
 
 #include <stdlib.h>

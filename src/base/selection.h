@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A selection (in the API: a selector) describes the messages that a delete job removes, or that a query counts or
- * exports. A message is selected if it meets all conditions that are set. Thread: any.
- *
- * Terms: To forget a channel is to remove it together with its name. A consumer is a named reader of the change feed
- * (consumer.h); a job waits until the consumers of its channels have confirmed its deletes. A limited token is an
- * access token for only some channels. */
+ * exports. A message is selected if it meets all conditions that are set. Thread: any. */
 #ifndef BASE_SELECTION_H
 #define BASE_SELECTION_H
 
