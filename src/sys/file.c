@@ -177,8 +177,7 @@ static enum err sync_parent(const char *path, struct why *why)
 
 #define ACL_ATTRIBUTE "system.posix_acl_access"
 
-/* Gives the temporary file the ACL (access control list) of the file that it will replace. Returns 0, or -1 with errno
- * set. */
+/* Gives the temporary file the ACL of the file that it will replace. Returns 0, or -1 with errno set. */
 static int copy_acl(const struct file_output *output)
 {
     char acl[4096];

@@ -1,16 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Formats and writes the lines of the program's diagnostic log. Each line is built on the stack and written with one
- * write(2), so lines of several threads do not mix.
+/* Formats and writes the lines of the log. Each line is built on the stack and written with one write(2), so lines of
+ * several threads do not mix.
  *
  * Callers pass the fields as a string `key=value key=value`. Quoted values already have the escapes of JSON, so the
  * JSON format copies them. It writes whole numbers, true and false as they are and other values as strings. From the
- * first part that does not have the form key=value, the rest becomes the member "text".
- *
- * Terms: A module is the part of the program that a line names, such as "net". It follows the general level unless
- * it has a level of its own. The sentence is the fixed text of a line. A gate is the rate limit of one call site of
- * log_every; it suppresses lines that come too soon. The writer is an optional thread that makes the write(2), so
- * that a blocked stderr cannot block the callers; lines are then dropped and counted. An unsafe character is one
- * that could mislead a terminal (utf8_next). */
+ * first part that does not have the form key=value, the rest becomes the member "text". */
 #include "sys/log.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tells systemd about the state of this process, for example that it is ready. The protocol is that of sd_notify(3):
- * one datagram to the Unix socket that the environment variable NOTIFY_SOCKET names. */
+/* The protocol is that of sd_notify(3): one datagram to the Unix socket that the environment variable NOTIFY_SOCKET
+ * names. */
 #include "sys/notify.h"
 
 #include <errno.h>

@@ -11,9 +11,8 @@
 #define NOTIFY_RELOADING "RELOADING=1"
 #define NOTIFY_STOPPING "STOPPING=1"
 
-/* Tells systemd about the state of this process. text has one notification per line, such as NOTIFY_READY. Does nothing
- * if NOTIFY_SOCKET is not set, as when the process runs without systemd. Never blocks.
- * Errors: ERR_IO  NOTIFY_SOCKET is invalid, or nothing listens there */
+/* Tells systemd about the state of this process. text has one notification per line, such as NOTIFY_READY. Never
+ * blocks. Errors: ERR_IO NOTIFY_SOCKET is invalid, or nothing listens there */
 MUST_USE enum err notify_send(const char *text, struct why *why);
 
 #endif

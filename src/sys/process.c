@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the metrics and limits of this process from /proc, the cgroup files and getrusage(2). A control group
- * (cgroup) is how Linux limits the memory and CPU time of processes, as in a container. Its versions v1 and v2 have
+/* Reads the metrics and limits of this process from /proc, the cgroup files and getrusage(2). cgroup v1 and v2 have
  * different files. */
 #include "sys/process.h"
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Wrappers of POSIX threads that assert on failure, and the scheduling settings of a thread. A struct thread_owner
- * records which thread may use some data, so that ASSERT_THREAD can check it. */
+/* Wrappers of POSIX threads that assert on failure, and the scheduling settings of a thread. */
 #include "sys/thread.h"
 
 #include <errno.h>
