@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A table-driven base64 encoder and a strict decoder, for message payloads and cursors. Each character stands for 6
- * bits, so four characters encode three bytes. The alphabet for URLs has '-' and '_' in place of '+' and '/', and is
- * used without the padding '='. */
+/* A table-driven base64 encoder and a strict decoder, for message payloads and cursors. */
 #include "text/base64.h"
 
 #include <pthread.h>

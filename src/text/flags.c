@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses a command line according to a table of flags, and formats the help text from the same table.
- *
- * Terms: A word is one element of argv. A switch is a flag that is true or false. The target of a flag is the
- * variable that receives its value. A flag may have a callback, flag->set, which then gets the value instead. */
+/* Parses a command line according to a table of flags, and formats the help text from the same table. */
 #include "text/flags.h"
 
 #include "base/alloc.h"

@@ -93,8 +93,7 @@ static int32_t read_unicode_escape(struct parser *p)
     return 0x10000 + ((point - 0xd800) << 10) + (low - 0xdc00);
 }
 
-/* Writes a code point in UTF-8, and returns the position after it. The first byte marks the length (0xc0: two bytes,
- * 0xe0: three, 0xf0: four) and has the highest bits. Each further byte is 0x80 with the next 6 bits. */
+/* Writes a code point in UTF-8, and returns the position after it. */
 static uint8_t *put_utf8(uint8_t *to, int32_t point)
 {
     if (point < 0x80) {
