@@ -50,11 +50,12 @@ void record_put_seal(struct raftlog_batch *batch);
 void record_put_end(struct raftlog_batch *batch);
 /* Returns the checksum of a write so far (write_crc), extended by the checksum of its next record (crc). */
 uint32_t record_extend_write_crc(uint32_t write_crc, uint32_t crc);
-/* Makes a batch ready to be written at `place`: fills in its START record, and each record's checksum and tag. Call
- * record_put_end first. secret: the segment's random number. The checksums depend on it, and the tag is its low half.
- * durable: the file offset up to which the log is synced. chain: the checksum of the record before the batch. Returns
- * the checksum of the batch's last record, which is the chain for the next batch. */
-uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain);
+/* Makes a batch ready to be written at `file_offset`: fills in its START record, and each record's checksum and tag.
+ * Call record_put_end first. secret: the segment's random number. The checksums depend on it, and the tag is its low
+ * half. durable: the file offset up to which the log is synced. chain: the checksum of the record before the batch.
+ * Returns the checksum of the batch's last record, which is the chain for the next batch. */
+uint32_t record_finish(struct raftlog_batch *batch, uint64_t file_offset, uint64_t secret, uint64_t durable,
+                       uint32_t chain);
 /* Appends the header of a segment to buf. */
 void record_put_segment_header(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner);
 /* Returns the owner field of a segment header, which identifies the data directory, or 0 if its two copies differ.
@@ -69,7 +70,7 @@ uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES]);
 /* Parses and verifies the record at the start of bytes, which may extend beyond it. Returns false if there is no
  * valid record. Bytes without the segment's tag are rejected from the header alone, so scanning a file for records
  * is cheap. */
-bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct record *ret);
+bool record_parse(struct bytes bytes, uint64_t file_offset, uint64_t secret, struct record *ret);
 /* Size of the record whose header this is. */
 uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES]);
 
@@ -79,9 +80,9 @@ struct slot_log {
     struct raftlog_state state;
     uint64_t base, base_term;
     uint32_t cuts; /* number of truncations of the log's end, modulo 2^31; see detect_missing_cut in raftlog.c */
-    /* Owned. places[first + i] is the file offset of entry base + 1 + i, or 0 if that entry is lost. */
-    uint64_t *places;
-    uint32_t first, count, capacity; /* `count` elements of places are in use, from `first` on */
+    /* Owned. file_offsets[first + i] is the file offset of entry base + 1 + i, or 0 if that entry is lost. */
+    uint64_t *file_offsets;
+    uint32_t first, count, capacity; /* `count` elements of file_offsets are in use, from `first` on */
     /* Up to this index, entries may be lost or moved. Above it, all entries exist and their file offsets ascend. */
     uint64_t unordered_to;
     bool has_state;
@@ -108,7 +109,7 @@ struct raftlog {
     uint32_t owner; /* identifies the data directory in segment headers; not 0 */
     bool read_only;
     bool has_other_owner; /* set during the load if a segment belongs to another data directory */
-    uint64_t damaged_to;  /* see raftlog_places */
+    uint64_t damaged_to;  /* see raftlog_file_offsets */
 
     /* write_lock serializes writers, and protects the fields from here to `strays`. */
     struct mutex write_lock;
@@ -134,9 +135,9 @@ struct raftlog {
     uint32_t segments_count, segments_capacity;
 };
 
-/* Updates the index of each slot from valid records that are stored at `place`. Their segment must be in
+/* Updates the index of each slot from valid records that are stored at `file_offset`. Their segment must be in
  * log->segments. */
-void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place);
+void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t file_offset);
 void raftlog_add_segment(struct raftlog *log, const struct segment *segment);
 
 /* ---- load.c ----------------------------------------------------------------------------------- */

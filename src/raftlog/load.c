@@ -36,7 +36,7 @@ static bool parse_at(const struct load *load, size_t at, struct record *ret)
 }
 
 /* Returns the file offset up to which the log was synced when the write with this START record began. */
-static uint64_t synced_place_of(const struct record *start)
+static uint64_t synced_file_offset_of(const struct record *start)
 {
     struct reader reader = reader_of(start->body);
     return reader_le64(&reader);
@@ -107,9 +107,9 @@ static size_t find_synced_offset(const struct load *load)
             continue;
 
         /* Only a file offset in this segment counts, and a write cannot know of a sync beyond its own start. */
-        uint64_t synced_place = synced_place_of(&record);
-        uint32_t generation = (uint32_t)(synced_place >> 32);
-        size_t offset = (uint32_t)synced_place;
+        uint64_t synced_file_offset = synced_file_offset_of(&record);
+        uint32_t generation = (uint32_t)(synced_file_offset >> 32);
+        size_t offset = (uint32_t)synced_file_offset;
         if (generation == load->generation && offset <= at)
             ret = MAX(ret, offset);
     }

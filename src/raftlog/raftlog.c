@@ -25,7 +25,7 @@ enum {
     FIRST_READ_BYTES = 1024,  /* the size of the first read of a record */
     CHUNK_BYTES = 16384,      /* a move reads a segment in units of this size; see read_chunks */
     BATCHES_PER_SEGMENT = 16, /* a move writes a batch when it has this share of a full segment */
-    PLACES_MIN = 16           /* the least free space, in elements, that resize_places leaves */
+    FILE_OFFSETS_MIN = 16     /* the least free space, in elements, that resize_file_offsets leaves */
 };
 
 /* ---- the index ------------------------------------------------------------------------------ */
@@ -35,71 +35,71 @@ static uint64_t last_index_of(const struct slot_log *slot)
 }
 
 /* Returns the element of the index that holds the file offset of an entry. The entry must be in the slot's log. */
-static uint64_t *place_at(const struct slot_log *slot, uint64_t index)
+static uint64_t *file_offset_at(const struct slot_log *slot, uint64_t index)
 {
-    return &slot->places[slot->first + (index - slot->base - 1)];
+    return &slot->file_offsets[slot->first + (index - slot->base - 1)];
 }
 
-static uint32_t generation_of(uint64_t place)
+static uint32_t generation_of(uint64_t file_offset)
 {
-    return (uint32_t)(place >> 32);
+    return (uint32_t)(file_offset >> 32);
 }
 
 /* Returns the part of a file offset that counts within its segment. */
-static uint64_t offset_of(uint64_t place)
+static uint64_t offset_in_segment(uint64_t file_offset)
 {
-    return place & UINT32_MAX;
+    return file_offset & UINT32_MAX;
 }
 
 /* Returns the segment that contains a file offset. The pointer is valid until log->segments changes. */
-static struct segment *segment_of(const struct raftlog *log, uint64_t place)
+static struct segment *segment_of(const struct raftlog *log, uint64_t file_offset)
 {
-    return &log->segments[generation_of(place) - log->segments[0].generation];
+    return &log->segments[generation_of(file_offset) - log->segments[0].generation];
 }
 
 /* Sets the file offset of an entry, at its element `at` of the index; 0 means none. Updates the entry counts of the old
  * and the new segment, which show when a segment can be removed. */
-static void set_place(struct raftlog *log, uint64_t *at, uint64_t place)
+static void set_file_offset(struct raftlog *log, uint64_t *at, uint64_t file_offset)
 {
     if (*at != 0)
         segment_of(log, *at)->entries--;
-    if (place != 0)
-        segment_of(log, place)->entries++;
-    *at = place;
+    if (file_offset != 0)
+        segment_of(log, file_offset)->entries++;
+    *at = file_offset;
 }
 
 /* Gives an existing entry a new file offset, after a move; or the file offset 0, if it is lost. Normally a later entry
  * has a higher file offset, and searches rely on that above the index unordered_to. So that index is raised to this
  * entry. */
-static void replace_place(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t place)
+static void replace_file_offset(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t file_offset)
 {
-    set_place(log, place_at(slot, index), place);
+    set_file_offset(log, file_offset_at(slot, index), file_offset);
     slot->unordered_to = MAX(index, slot->unordered_to);
 }
 
 /* Moves the used elements of a slot's array of file offsets to its front, and resizes it to their number plus an
  * eighth. Doubling would waste too much memory, because a busy node has millions of entries. */
-static void resize_places(struct slot_log *slot)
+static void resize_file_offsets(struct slot_log *slot)
 {
     if (slot->first > 0)
-        memmove(slot->places, slot->places + slot->first, slot->count * sizeof(*slot->places));
+        memmove(slot->file_offsets, slot->file_offsets + slot->first, slot->count * sizeof(*slot->file_offsets));
     slot->first = 0;
-    slot->capacity = slot->count + slot->count / 8 + PLACES_MIN;
-    slot->places = alloc_resize(slot->places, slot->capacity, sizeof(*slot->places));
+    slot->capacity = slot->count + slot->count / 8 + FILE_OFFSETS_MIN;
+    slot->file_offsets = alloc_resize(slot->file_offsets, slot->capacity, sizeof(*slot->file_offsets));
 }
 
 /* Adds an entry at the end of the slot's index. File offset 0 adds a lost entry. */
-static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t place)
+static void append_file_offset(struct raftlog *log, struct slot_log *slot, uint64_t file_offset)
 {
     if (slot->first + slot->count == slot->capacity)
-        resize_places(slot);
+        resize_file_offsets(slot);
 
-    uint64_t *at = &slot->places[slot->first + slot->count++];
-    *at = 0; /* the new element has no old file offset for set_place to release */
-    set_place(log, at, place);
+    uint64_t *at = &slot->file_offsets[slot->first + slot->count++];
+    *at = 0; /* the new element has no old file offset for set_file_offset to release */
+    set_file_offset(log, at, file_offset);
 
     /* Searches assume that the file offsets ascend above the entry unordered_to. File offset 0 breaks that order. */
-    if (place == 0)
+    if (file_offset == 0)
         slot->unordered_to = last_index_of(slot);
 }
 
@@ -107,7 +107,7 @@ static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t pl
 static void drop_after(struct raftlog *log, struct slot_log *slot, uint64_t last)
 {
     for (; slot->count > 0 && last_index_of(slot) > last; slot->count--)
-        set_place(log, place_at(slot, last_index_of(slot)), 0);
+        set_file_offset(log, file_offset_at(slot, last_index_of(slot)), 0);
     slot->unordered_to = MIN(slot->unordered_to, last);
 }
 
@@ -136,7 +136,7 @@ static void set_last_index(struct raftlog *log, struct slot_log *slot, uint64_t 
 
     drop_after(log, slot, last);
     while (last_index_of(slot) < last)
-        append_place(log, slot, 0);
+        append_file_offset(log, slot, 0);
 }
 
 /* Removes the entries up to and including `index` from the slot's log in memory, so that `index` becomes the base.
@@ -149,10 +149,10 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
     if (index >= last_index_of(slot))
         drop_all(log, slot, index, term);
 
-    /* If entries remain, drop those up to `index` one by one, so that set_place lowers the entry count of each one's
-     * segment. */
+    /* If entries remain, drop those up to `index` one by one, so that set_file_offset lowers the entry count of each
+     * one's segment. */
     while (slot->base < index) {
-        set_place(log, &slot->places[slot->first], 0);
+        set_file_offset(log, &slot->file_offsets[slot->first], 0);
         slot->base++;
         slot->first++;
         slot->count--;
@@ -160,8 +160,8 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
     slot->base_term = term;
 
     /* Give back the memory if more than half of the array is unused. */
-    if (slot->capacity / 2 > slot->count + PLACES_MIN)
-        resize_places(slot);
+    if (slot->capacity / 2 > slot->count + FILE_OFFSETS_MIN)
+        resize_file_offsets(slot);
 }
 
 /* Keeps entries from coming back if damage has destroyed the record of the cut that removed them. Called for each
@@ -191,8 +191,8 @@ static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
 }
 
 /* Updates the slot's state in memory from one record, which has just been written or is being loaded at the start.
- * `head` points to the record, and `place` is its file offset. */
-static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
+ * `head` points to the record. */
+static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t file_offset)
 {
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     detect_missing_cut(log, slot, reader_le32(&reader));
@@ -209,7 +209,7 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
     case RECORD_ENTRY: /* replaces the entry with this index, and all later ones */
         set_last_index(log, slot, index - 1, GAP_MAX);
-        append_place(log, slot, place);
+        append_file_offset(log, slot, file_offset);
         break;
     case RECORD_MOVED: /* gives an entry a new file offset, and keeps the later entries */
         /* While the log is loaded, this copy can be the first record of the entry, because the segment with the
@@ -217,7 +217,7 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         if (index > last_index_of(slot))
             set_last_index(log, slot, index, GAP_MAX);
         if (index > slot->base)
-            replace_place(log, slot, index, place);
+            replace_file_offset(log, slot, index, file_offset);
         break;
     case RECORD_STATE:
         slot->state.term = reader_le64(&body);
@@ -251,12 +251,12 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
     }
 }
 
-void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place)
+void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t file_offset)
 {
     for (size_t at = 0; at < records.len; at += record_size(records.data + at)) {
         struct slot_log *slot = slot_of(log, records.data + at);
         if (slot != NULL)
-            apply_record(log, slot, records.data + at, place + at);
+            apply_record(log, slot, records.data + at, file_offset + at);
     }
 }
 
@@ -595,8 +595,8 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
         return err;
 
     struct segment *last = last_segment(log);
-    uint64_t place = place_of(last->generation, log->end);
-    if (sync && bytes == 0 && place == log->durable)
+    uint64_t file_offset = place_of(last->generation, log->end);
+    if (sync && bytes == 0 && file_offset == log->durable)
         return OK; /* there is nothing to write, and nothing to sync */
 
     /* Note in each record how many cuts its slot has had, so that a restart notices if a cut's record is destroyed. */
@@ -605,7 +605,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     /* Fill in the checksums. record_finish returns the chain for the next batch. */
     uint32_t chain = log->chain;
     if (bytes > 0)
-        chain = record_finish(batch, place, last->secret, log->durable, log->chain);
+        chain = record_finish(batch, file_offset, last->secret, log->durable, log->chain);
     FAILPOINT("raftlog.write");
     err = log->files->ops->write(last->file, buf_bytes(&batch->records), log->end, sync, why);
     if (err != OK)
@@ -615,13 +615,13 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     log->chain = chain;
     log->end += (uint32_t)bytes;
     mutex_lock(&log->lock);
-    raftlog_apply(log, buf_bytes(&batch->records), place);
+    raftlog_apply(log, buf_bytes(&batch->records), file_offset);
     mutex_unlock(&log->lock);
 
     /* A segment may be removed only when the records that have emptied it are durable. */
     if (!sync)
         return OK;
-    log->durable = place + bytes;
+    log->durable = file_offset + bytes;
     return remove_unneeded_segments(log, why);
 }
 
@@ -642,7 +642,7 @@ void raftlog_apply_in_memory(struct raftlog *log, struct raftlog_batch *batch)
     if (batch->count > 0) {
         record_put_end(batch);
         fill_cut_counts(log, &batch->records);
-        raftlog_apply(log, buf_bytes(&batch->records), /* place: none, as nothing is written */ 0);
+        raftlog_apply(log, buf_bytes(&batch->records), /* file_offset: none, as nothing is written */ 0);
     }
     raftlog_batch_clear(batch);
 }
@@ -651,7 +651,7 @@ void raftlog_apply_in_memory(struct raftlog *log, struct raftlog_batch *batch)
 /* Whether an entry of the slot's log is stored in the oldest segment. A lost entry is not. */
 static bool is_in_oldest(const struct raftlog *log, const struct slot_log *slot, uint64_t index)
 {
-    return generation_of(*place_at(slot, index)) == log->segments[0].generation;
+    return generation_of(*file_offset_at(slot, index)) == log->segments[0].generation;
 }
 
 /* Returns the index of the slot's last entry in the oldest segment, or 0 if it has none there. */
@@ -691,13 +691,13 @@ struct move {
     bool is_disk_full; /* the disk has no space for more copies */
 };
 
-/* Parses the record at the start of bytes, which was read from `place`. secret is that of its segment. Returns
+/* Parses the record at the start of bytes, which was read from `file_offset`. secret is that of its segment. Returns
  * ERR_CORRUPT unless the record is valid, and is the entry `index` of this slot. ret->payload points into bytes. */
-static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret, uint32_t slot_number, uint64_t index,
-                            struct raftlog_entry *ret)
+static enum err parse_entry(struct bytes bytes, uint64_t file_offset, uint64_t secret, uint32_t slot_number,
+                            uint64_t index, struct raftlog_entry *ret)
 {
     struct record record;
-    if (!record_parse(bytes, place, secret, &record))
+    if (!record_parse(bytes, file_offset, secret, &record))
         return ERR_CORRUPT;
     bool is_entry = record.kind == RECORD_ENTRY || record.kind == RECORD_MOVED;
     if (!is_entry || record.slot != slot_number)
@@ -721,7 +721,7 @@ static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *
     for (uint64_t i = slot->base + 1; i <= last; i++) {
         if (!is_in_oldest(log, slot, i))
             continue;
-        struct segment_chunk *chunk = &chunks[offset_of(*place_at(slot, i)) / CHUNK_BYTES];
+        struct segment_chunk *chunk = &chunks[offset_in_segment(*file_offset_at(slot, i)) / CHUNK_BYTES];
         if (chunk->entries_count == 0)
             new_chunks_count++;
         chunk->entries_count++;
@@ -789,16 +789,16 @@ static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_s
 static enum err read_in_oldest(struct raftlog *log, uint32_t slot_number, uint64_t index, struct move *move,
                                struct raftlog_entry *ret)
 {
-    uint64_t place = *place_at(&log->slots[slot_number], index);
-    struct bytes data = move->chunks[offset_of(place) / CHUNK_BYTES].data;
-    size_t at = offset_of(place) % CHUNK_BYTES;
+    uint64_t file_offset = *file_offset_at(&log->slots[slot_number], index);
+    struct bytes data = move->chunks[offset_in_segment(file_offset) / CHUNK_BYTES].data;
+    size_t at = offset_in_segment(file_offset) % CHUNK_BYTES;
 
     bool has_header = data.len >= at + RECORD_HEAD_BYTES;
     bool has_record = has_header && data.len - at >= record_size(data.data + at);
     if (!has_record)
         return raftlog_read(log, slot_number, index, &move->read_buf, ret);
-    return parse_entry(bytes_of(data.data + at, data.len - at), place, log->segments[0].secret, slot_number, index,
-                       ret);
+    return parse_entry(bytes_of(data.data + at, data.len - at), file_offset, log->segments[0].secret, slot_number,
+                       index, ret);
 }
 
 /* Allocates the file of the next segment in advance, with room for `bytes` of moved entries. If the disk is full, sets
@@ -854,7 +854,7 @@ static enum err move_slot(struct raftlog *log, uint32_t slot_number, struct move
             record_put_moved(&move->batch, slot_number, &entry);
         } else if (err == ERR_CORRUPT) { /* record the entry as lost, as the next start would */
             mutex_lock(&log->lock);
-            replace_place(log, slot, i, 0);
+            replace_file_offset(log, slot, i, 0);
             mutex_unlock(&log->lock);
         } else {
             return why_set(why, err, "cannot read the Raft log of slot %u", slot_number);
@@ -1031,7 +1031,7 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t slot_number, uint64_t a
     uint64_t index = MAX(after, slot->base) + 1;
 
     /* A lost entry has the file offset 0. All entries above slot->unordered_to are known to exist, so stop there. */
-    while (index <= slot->unordered_to && *place_at(slot, index) != 0)
+    while (index <= slot->unordered_to && *file_offset_at(slot, index) != 0)
         index++;
     uint64_t ret = index <= slot->unordered_to ? index : 0;
     mutex_unlock(&log->lock);
@@ -1066,25 +1066,25 @@ enum err raftlog_read(struct raftlog *log, uint32_t slot_number, uint64_t index,
     mutex_lock(&log->lock);
     const struct slot_log *slot = &log->slots[slot_number];
     bool is_in_log = index > slot->base && index <= last_index_of(slot);
-    uint64_t place = is_in_log ? *place_at(slot, index) : 0;
-    if (place == 0) {
+    uint64_t file_offset = is_in_log ? *file_offset_at(slot, index) : 0;
+    if (file_offset == 0) {
         mutex_unlock(&log->lock);
         return is_in_log ? ERR_CORRUPT : ERR_NOT_FOUND; /* an entry of the log without a file offset is lost */
     }
 
     /* Read without the lock. `readers` keeps the segment from being removed meanwhile. */
-    struct segment *segment = segment_of(log, place);
+    struct segment *segment = segment_of(log, file_offset);
     struct raftlog_file *file = segment->file;
-    uint64_t offset = offset_of(place), bytes_left = segment->bytes - offset, secret = segment->secret;
+    uint64_t offset = offset_in_segment(file_offset), bytes_left = segment->bytes - offset, secret = segment->secret;
     segment->readers++;
     mutex_unlock(&log->lock);
 
     enum err err = read_record(log, file, bytes_left, offset, buf, /* why */ NULL);
     mutex_lock(&log->lock);
-    segment_of(log, place)->readers--; /* log->segments may have changed, so `segment` is stale */
+    segment_of(log, file_offset)->readers--; /* log->segments may have changed, so `segment` is stale */
     mutex_unlock(&log->lock);
 
-    return err == OK ? parse_entry(buf_bytes(buf), place, secret, slot_number, index, ret) : err;
+    return err == OK ? parse_entry(buf_bytes(buf), file_offset, secret, slot_number, index, ret) : err;
 }
 
 /* ---- size ----------------------------------------------------------------------------------- */
@@ -1093,7 +1093,7 @@ uint64_t raftlog_index_bytes(struct raftlog *log)
     uint64_t bytes = 0;
     mutex_lock(&log->lock);
     for (uint32_t i = 0; i < log->slot_count; i++)
-        bytes += log->slots[i].capacity * sizeof(*log->slots[i].places);
+        bytes += log->slots[i].capacity * sizeof(*log->slots[i].file_offsets);
     mutex_unlock(&log->lock);
     return bytes;
 }
@@ -1187,7 +1187,7 @@ void raftlog_close(struct raftlog *log)
         log->files->ops->close(log->spare.file);
 
     for (uint32_t i = 0; i < log->slot_count; i++)
-        free(log->slots[i].places);
+        free(log->slots[i].file_offsets);
     log->files->ops->free(log->files);
     raftlog_batch_done(&log->first_write);
     buf_done(&log->strays);
@@ -1212,14 +1212,15 @@ enum err raftlog_delete_stray_files(struct raftlog *log, struct why *why)
     return err;
 }
 
-void raftlog_get_places(struct raftlog *log, struct raftlog_places *ret)
+void raftlog_get_file_offsets(struct raftlog *log, struct raftlog_file_offsets *ret)
 {
     mutex_lock(&log->write_lock);
     uint32_t generation = last_segment(log)->generation;
 
     /* After a seal, the next write goes to the next generation. */
-    *ret = (struct raftlog_places){.synced = log->durable,
-                                   .end = log->is_sealed ? place_of(generation + 1, 0) : place_of(generation, log->end),
-                                   .damaged_to = log->damaged_to};
+    *ret = (struct raftlog_file_offsets){.synced = log->durable,
+                                         .end = log->is_sealed ? place_of(generation + 1, 0)
+                                                               : place_of(generation, log->end),
+                                         .damaged_to = log->damaged_to};
     mutex_unlock(&log->write_lock);
 }

@@ -40,13 +40,13 @@ MUST_USE enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count,
                                bool read_only, struct raftlog **ret, struct why *why);
 void raftlog_close(struct raftlog *log); /* NULL is allowed */
 /* File offsets in the log. A later write has a higher one. */
-struct raftlog_places {
+struct raftlog_file_offsets {
     uint64_t synced, end; /* up to where the log is synced; where the next write goes */
     /* Where the damage ends, if data that had been synced could not be read when the log was opened. 0: no damage;
      * UINT64_MAX: damage at an unknown file offset. */
     uint64_t damaged_to;
 };
-void raftlog_get_places(struct raftlog *log, struct raftlog_places *ret);
+void raftlog_get_file_offsets(struct raftlog *log, struct raftlog_file_offsets *ret);
 /* Deletes the files that raftlog_open found not to be part of the log: spare, unfinished and damaged ones. Call it
  * only after checking that the log lacks nothing, because a repair may need those files. */
 MUST_USE enum err raftlog_delete_stray_files(struct raftlog *log, struct why *why);

@@ -147,12 +147,12 @@ void raftlog_batch_clear(struct raftlog_batch *batch)
  *
  * It also includes the high half of the segment's secret. A client could send a message whose bytes look like a record,
  * and the scan of a damaged file would find them. Without the secret, the client cannot give them a valid checksum. */
-static uint32_t checksum(struct bytes record, uint64_t place, uint64_t secret)
+static uint32_t checksum(struct bytes record, uint64_t file_offset, uint64_t secret)
 {
     /* The checksum begins with the file offset (8 bytes) and the high half of the secret (4 bytes), little-endian. */
     uint8_t bytes[12];
     for (unsigned i = 0; i < 8; i++)
-        bytes[i] = (uint8_t)(place >> 8 * i);
+        bytes[i] = (uint8_t)(file_offset >> 8 * i);
     for (unsigned i = 0; i < 4; i++)
         bytes[8 + i] = (uint8_t)(secret >> (32 + 8 * i));
 
@@ -195,7 +195,8 @@ uint32_t record_extend_write_crc(uint32_t write_crc, uint32_t crc)
     return crc32c_more(write_crc, bytes_of(bytes, sizeof(bytes)));
 }
 
-uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain)
+uint32_t record_finish(struct raftlog_batch *batch, uint64_t file_offset, uint64_t secret, uint64_t durable,
+                       uint32_t chain)
 {
     struct buf *records = &batch->records;
 
@@ -214,7 +215,7 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t sec
 
         struct bytes record = bytes_of(head, (size_t)RECORD_HEAD_BYTES + length_at(head));
         buf_set_le32(records, at + RECORD_TAG_AT, (uint32_t)secret);
-        crc = checksum(record, place + at, secret);
+        crc = checksum(record, file_offset + at, secret);
         buf_set_le32(records, at, crc);
 
         write_crc = record_extend_write_crc(write_crc, crc);
@@ -223,7 +224,7 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t sec
     return crc;
 }
 
-bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct record *ret)
+bool record_parse(struct bytes bytes, uint64_t file_offset, uint64_t secret, struct record *ret)
 {
     if (bytes.len < RECORD_HEAD_BYTES)
         return false;
@@ -243,7 +244,7 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
                            .crc = reader_le32(&reader),
                            .size = align(record.len),
                            .body = bytes_of(bytes.data + RECORD_HEAD_BYTES, length)};
-    return ret->crc == checksum(record, place, secret);
+    return ret->crc == checksum(record, file_offset, secret);
 }
 
 /* ---- the header of a segment ---------------------------------------------------------------- */

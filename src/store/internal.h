@@ -105,10 +105,10 @@ MUST_USE enum err promise_open(struct engine *engine, const struct store_identit
 struct promise_cover {
     uint64_t boot_id; /* the machine's boot id; while it is unchanged, no write to the file was lost */
     /* a file offset in the Raft log: the promises for the writes up to it are synced; or COVER_WHOLE_LOG */
-    uint64_t place;
+    uint64_t file_offset;
     bool was_behind; /* when the store was opened, a slot's log already lacked entries that the promise file records */
 };
-/* The value of promise_cover.place after a clean stop: the promises for the whole Raft log are synced. */
+/* The value of promise_cover.file_offset after a clean stop: the promises for the whole Raft log are synced. */
 #define COVER_WHOLE_LOG UINT64_MAX
 struct promise_cover promise_get_cover(const struct promise *promise);
 /* Records in the promise file up to which point of the Raft log the promises are synced. This write needs no sync: if a

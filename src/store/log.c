@@ -152,10 +152,10 @@ void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *re
 
 bool store_has_damaged_log(const struct store *store)
 {
-    struct raftlog_places places = {0};
+    struct raftlog_file_offsets offsets = {0};
     if (store->log != NULL)
-        raftlog_get_places(store->log, &places);
-    return places.damaged_to != 0; /* where the damage ends; 0: there is none */
+        raftlog_get_file_offsets(store->log, &offsets);
+    return offsets.damaged_to != 0; /* where the damage ends; 0: there is none */
 }
 
 /* ---- opening -------------------------------------------------------------------------------------- */

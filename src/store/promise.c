@@ -35,7 +35,7 @@
 #include "store/internal.h"
 #include "sys/failpoint.h"
 
-enum { HEAD_BYTES = 4096, COVER_AT = 3072, COVER_BYTES = 17, PLACE_BYTES = 1024, PLACES = 3, FILE_VERSION = 1 };
+enum { HEAD_BYTES = 4096, COVER_AT = 3072, COVER_BYTES = 17, COPY_BYTES = 1024, COPIES = 3, FILE_VERSION = 1 };
 enum { SYNCED_BATCH_AT = 3584, SYNCED_BATCH_BYTES = 8 };
 enum { RECORD_HEAD_BYTES = 16, ROW_BYTES = 32, CRC_BYTES = 4 };
 enum { RECORD_USED_BYTES = RECORD_HEAD_BYTES + PAGE_SLOTS * ROW_BYTES + CRC_BYTES };
@@ -47,9 +47,9 @@ enum { HEAD_MAGIC_BYTES = sizeof(HEAD_MAGIC) - 1 };
 #define RECORD_NUMBER_MAX (UINT64_MAX / 2)
 
 struct page {
-    uint64_t record_numbers[PLACES];    /* of the record in each copy; 0: no valid record */
-    uint8_t newest_place, synced_place; /* of the newest record and of the last synced record */
-    bool is_dirty;                      /* rows differ from the newest record */
+    uint64_t record_numbers[COPIES];  /* of the record in each copy; 0: no valid record */
+    uint8_t newest_copy, synced_copy; /* of the newest record and of the last synced record */
+    bool is_dirty;                    /* rows differ from the newest record */
 };
 
 struct promise {
@@ -71,9 +71,9 @@ static uint32_t pages_of(uint32_t slot_count)
 }
 
 /* Returns the offset in the file of one of a page's copies. */
-static uint64_t place_offset(uint32_t page, uint32_t place)
+static uint64_t copy_offset(uint32_t page, uint32_t copy)
 {
-    return HEAD_BYTES + ((uint64_t)page * PLACES + place) * PLACE_BYTES;
+    return HEAD_BYTES + ((uint64_t)page * COPIES + copy) * COPY_BYTES;
 }
 
 /* Returns the checksum of a part of the file. It includes the incarnation, so a record of another data directory is
@@ -108,11 +108,11 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
 
 /* Decodes the record in one copy of a page into `rows` (may be NULL), and returns the record's number. Returns 0
  * and leaves `rows` unchanged if the record is invalid. */
-static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t page, struct promise_row *rows)
+static uint64_t decode_record(struct bytes copy, uint64_t incarnation, uint32_t page, struct promise_row *rows)
 {
-    struct reader reader = reader_of(place);
-    struct bytes checksummed = bytes_of(place.data, RECORD_USED_BYTES - CRC_BYTES);
-    struct reader crc_reader = reader_of(bytes_of(place.data + checksummed.len, CRC_BYTES));
+    struct reader reader = reader_of(copy);
+    struct bytes checksummed = bytes_of(copy.data, RECORD_USED_BYTES - CRC_BYTES);
+    struct reader crc_reader = reader_of(bytes_of(copy.data + checksummed.len, CRC_BYTES));
     uint32_t magic = reader_le32(&reader);
     uint32_t stored_page = reader_le32(&reader);
     if (magic != RECORD_MAGIC || stored_page != page)
@@ -177,7 +177,7 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
 
     bool is_count_valid = ret->slot_count > 0 && ret->slot_count <= SLOTS_MAX;
     /* The file must reach the offset at which one more page would begin. */
-    bool has_all_pages = is_count_valid && file.len >= place_offset(pages_of(ret->slot_count), 0);
+    bool has_all_pages = is_count_valid && file.len >= copy_offset(pages_of(ret->slot_count), 0);
     if (!has_all_pages)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is truncated to %zu bytes; " STORE_RESYNC_TEXT,
                        file.len);
@@ -204,7 +204,7 @@ enum err promise_create(struct engine *engine, const struct store_identity *iden
     /* The first copy of each page gets record 1, which promises nothing. The other two copies are zeros. */
     for (uint32_t page = 0; page < pages_of(identity->slot_count); page++) {
         encode_record(&file, identity->incarnation, page, 1, rows);
-        pad_with_zeros(&file, place_offset(page + 1, 0));
+        pad_with_zeros(&file, copy_offset(page + 1, 0));
     }
 
     enum err err = engine->ops->replace_promise(engine, buf_bytes(&file), why);
@@ -216,22 +216,22 @@ enum err promise_create(struct engine *engine, const struct store_identity *iden
 static enum err load_page(struct promise *promise, struct bytes file, uint32_t page_index, struct why *why)
 {
     struct page *page = &promise->pages[page_index];
-    for (uint32_t place = 0; place < PLACES; place++) {
-        struct bytes bytes = bytes_of(file.data + place_offset(page_index, place), PLACE_BYTES);
-        page->record_numbers[place] = decode_record(bytes, promise->incarnation, page_index, /* rows */ NULL);
-        if (page->record_numbers[place] > page->record_numbers[page->newest_place])
-            page->newest_place = (uint8_t)place;
+    for (uint32_t copy = 0; copy < COPIES; copy++) {
+        struct bytes bytes = bytes_of(file.data + copy_offset(page_index, copy), COPY_BYTES);
+        page->record_numbers[copy] = decode_record(bytes, promise->incarnation, page_index, /* rows */ NULL);
+        if (page->record_numbers[copy] > page->record_numbers[page->newest_copy])
+            page->newest_copy = (uint8_t)copy;
     }
-    if (page->record_numbers[page->newest_place] == 0) /* all three records are invalid */
+    if (page->record_numbers[page->newest_copy] == 0) /* all three records are invalid */
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC_TEXT,
                        page_index * PAGE_SLOTS, page_index * PAGE_SLOTS + PAGE_SLOTS - 1);
 
     /* The loop has read only the numbers. Now read the rows of the newest record. */
-    (void)decode_record(bytes_of(file.data + place_offset(page_index, page->newest_place), PLACE_BYTES),
+    (void)decode_record(bytes_of(file.data + copy_offset(page_index, page->newest_copy), COPY_BYTES),
                         promise->incarnation, page_index, &promise->rows[page_index * PAGE_SLOTS]);
 
     /* The record counts as synced, because load_file syncs the file before anything is written. */
-    page->synced_place = page->newest_place;
+    page->synced_copy = page->newest_copy;
     return OK;
 }
 
@@ -241,7 +241,7 @@ static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation
     struct promise_cover cover;
     struct reader reader = reader_of(bytes_of(file.data + COVER_AT, COVER_BYTES + CRC_BYTES));
     cover.boot_id = reader_le64(&reader);
-    cover.place = reader_le64(&reader); /* in the Raft log */
+    cover.file_offset = reader_le64(&reader); /* in the Raft log */
     cover.was_behind = reader_u8(&reader) != 0;
 
     uint32_t crc = crc_with_incarnation(incarnation, bytes_of(file.data + COVER_AT, COVER_BYTES));
@@ -257,7 +257,7 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
 {
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, cover.boot_id);
-    buf_put_le64(&buf, cover.place); /* in the Raft log */
+    buf_put_le64(&buf, cover.file_offset); /* in the Raft log */
     buf_put_u8(&buf, cover.was_behind);
     buf_put_le32(&buf, crc_with_incarnation(promise->incarnation, buf_bytes(&buf)));
 
@@ -315,7 +315,7 @@ static void allocate_pages(struct promise *promise, const struct promise_head *h
  * directory. */
 static enum err load_file(struct promise *promise, const struct store_identity *identity, struct why *why)
 {
-    enum { FILE_MAX_BYTES = HEAD_BYTES + SLOTS_MAX / PAGE_SLOTS * PLACES * PLACE_BYTES };
+    enum { FILE_MAX_BYTES = HEAD_BYTES + SLOTS_MAX / PAGE_SLOTS * COPIES * COPY_BYTES };
     struct engine *engine = promise->engine;
     struct buf file = BUF_INIT;
     struct promise_head head;
@@ -424,12 +424,12 @@ static enum err write_page(struct promise *promise, uint32_t page_index, struct 
     struct page *page = &promise->pages[page_index];
 
     /* Keep the newest record and the last synced one, so that a torn write damages neither. */
-    uint8_t place = 0;
-    while (place == page->newest_place || place == page->synced_place)
-        place++;
-    assert(place < PLACES); /* at most two of the three were skipped */
+    uint8_t copy = 0;
+    while (copy == page->newest_copy || copy == page->synced_copy)
+        copy++;
+    assert(copy < COPIES); /* at most two of the three were skipped */
 
-    uint64_t record_number = page->record_numbers[page->newest_place] + 1;
+    uint64_t record_number = page->record_numbers[page->newest_copy] + 1;
     if (record_number > RECORD_NUMBER_MAX) /* decode_record would reject the record */
         return why_set(why, ERR_CORRUPT, "the promise file has an invalid number; " STORE_RESYNC_TEXT);
 
@@ -438,12 +438,12 @@ static enum err write_page(struct promise *promise, uint32_t page_index, struct 
                   &promise->rows[page_index * PAGE_SLOTS]);
     FAILPOINT("promise.page");
     enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&promise->write_buffer),
-                                                       place_offset(page_index, place), why);
+                                                       copy_offset(page_index, copy), why);
     if (err != OK)
         return err;
 
-    page->record_numbers[place] = record_number;
-    page->newest_place = place;
+    page->record_numbers[copy] = record_number;
+    page->newest_copy = copy;
     page->is_dirty = false;
     promise->has_unsynced_writes = true;
     return OK;
@@ -475,15 +475,15 @@ enum err promise_sync(struct promise *promise, struct why *why)
 
     enum err err = promise->engine->ops->sync_promise(promise->engine, why);
 
-    /* The record that was the newest of its page before the sync is now durable. Make its copy the synced_place, which
+    /* The record that was the newest of its page before the sync is now durable. Make its copy the synced_copy, which
      * write_page never overwrites. But the lock was released during the sync, so another thread may have put a new,
-     * unsynced record there. In that case the old synced_place still has a durable record, and stays. */
+     * unsynced record there. In that case the old synced_copy still has a durable record, and stays. */
     mutex_lock(&promise->lock);
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++) {
-        uint8_t place = before[i].newest_place;
-        bool is_unchanged = promise->pages[i].record_numbers[place] == before[i].record_numbers[place];
+        uint8_t copy = before[i].newest_copy;
+        bool is_unchanged = promise->pages[i].record_numbers[copy] == before[i].record_numbers[copy];
         if (is_unchanged)
-            promise->pages[i].synced_place = place;
+            promise->pages[i].synced_copy = copy;
     }
     mutex_unlock(&promise->lock);
     free(before);

@@ -47,10 +47,10 @@ static enum err read_at(struct table_file *file, uint64_t offset, uint64_t len, 
  * invalid. */
 static enum err read_block(struct table_file *file, struct bytes handle, struct reader *ret_entries, struct why *why)
 {
-    struct reader place = reader_of(handle);
-    uint64_t offset = reader_varint(&place);
-    uint64_t len = reader_varint(&place);
-    if (place.failed || len < LE32_BYTES || len > file->bytes) /* even an empty block has a le32 count */
+    struct reader handle_reader = reader_of(handle);
+    uint64_t offset = reader_varint(&handle_reader);
+    uint64_t len = reader_varint(&handle_reader);
+    if (handle_reader.failed || len < LE32_BYTES || len > file->bytes) /* even an empty block has a le32 count */
         return ERR_CORRUPT;
 
     enum err err = read_at(file, offset, len + TRAILER_BYTES, why);

@@ -268,17 +268,17 @@ static enum err detect_hidden_loss(struct store *store, uint64_t boot_id, bool *
      * lost if the node has stopped cleanly, because it syncs the file then. */
     struct promise_cover cover = promise_get_cover(store->promise);
     bool is_same_boot = boot_id != 0 && cover.boot_id == boot_id;
-    bool has_stopped_cleanly = cover.place == COVER_WHOLE_LOG;
+    bool has_stopped_cleanly = cover.file_offset == COVER_WHOLE_LOG;
     if (is_same_boot || has_stopped_cleanly)
         return OK;
 
-    /* There may have been a power cut. The promises are then complete only up to cover.place. The log itself is the
-     * only record of what was acknowledged after that file offset. So look for signs that this part of the log is
+    /* There may have been a power cut. The promises are then complete only up to cover.file_offset. The log itself is
+     * the only record of what was acknowledged after that file offset. So look for signs that this part of the log is
      * damaged or gone. */
-    struct raftlog_places places = {0};
-    raftlog_get_places(store->log, &places);
-    bool is_damaged_after_cover = places.damaged_to > cover.place;
-    bool ends_before_cover = places.end < cover.place;
+    struct raftlog_file_offsets offsets = {0};
+    raftlog_get_file_offsets(store->log, &offsets);
+    bool is_damaged_after_cover = offsets.damaged_to > cover.file_offset;
+    bool ends_before_cover = offsets.end < cover.file_offset;
     *ret_is_suspect = is_damaged_after_cover || ends_before_cover;
     if (*ret_is_suspect)
         return OK;
@@ -391,7 +391,7 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
  * Raft log must already be synced. */
 static enum err catch_up_promise_file(struct store *store, const struct store_options *options, struct why *why)
 {
-    struct raftlog_places places;
+    struct raftlog_file_offsets offsets;
     enum err err = OK;
     for (uint32_t slot = 0; err == OK && slot < store->identity.slot_count; slot++)
         err = raise_promise(store, slot, why);
@@ -403,8 +403,8 @@ static enum err catch_up_promise_file(struct store *store, const struct store_op
         return err;
 
     /* The cover may claim only promises that are durable, so it is written after their sync. */
-    raftlog_get_places(store->log, &places);
-    struct promise_cover cover = {.boot_id = options->boot_id, .place = places.synced};
+    raftlog_get_file_offsets(store->log, &offsets);
+    struct promise_cover cover = {.boot_id = options->boot_id, .file_offset = offsets.synced};
 
     /* With accept_short_log, the store opens even if a slot's Raft log lacks entries that were promised. Record in the
      * cover whether that is so now. Otherwise a start after a later power cut would blame the missing entries on that
@@ -421,22 +421,22 @@ static enum err catch_up_promise_file(struct store *store, const struct store_op
 
 enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
 {
-    struct raftlog_places places;
+    struct raftlog_file_offsets offsets;
     struct promise_cover cover = promise_get_cover(store->promise);
-    raftlog_get_places(store->log, &places);
+    raftlog_get_file_offsets(store->log, &offsets);
 
     /* The caller has written the promises for all that the Raft log has synced, so the cover can advance to there.
      * Before a clean stop, it gets the special value COVER_WHOLE_LOG instead. */
-    uint64_t new_place = is_last ? COVER_WHOLE_LOG : places.synced;
+    uint64_t new_offset = is_last ? COVER_WHOLE_LOG : offsets.synced;
 
     enum err err = promise_sync(store->promise, why);
-    if (err != OK || new_place == cover.place)
+    if (err != OK || new_offset == cover.file_offset)
         return err;
 
-    /* The promises up to new_place are durable now, so the cover may say so. The cover normally needs no sync of its
+    /* The promises up to new_offset are durable now, so the cover may say so. The cover normally needs no sync of its
      * own: if a power cut loses it, the previous cover remains, which claims less and is still true. Only with is_last
      * is the file synced again, because that cover tells the next start that this run has stopped cleanly. */
-    cover.place = new_place;
+    cover.file_offset = new_offset;
     err = promise_write_cover(store->promise, cover, why);
     return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
 }
