@@ -83,7 +83,7 @@ static uint32_t hash_of(struct bytes key)
 }
 
 /* Returns the key's bucket, or NULL. */
-static uint32_t *find_place(const struct map *map, struct bytes key, uint32_t hash)
+static uint32_t *find_bucket(const struct map *map, struct bytes key, uint32_t hash)
 {
     if (map->live_count == 0)
         return NULL;
@@ -137,8 +137,8 @@ static void rebuild(struct map *map)
 
 void *map_find(const struct map *map, struct bytes key)
 {
-    const uint32_t *place = find_place(map, key, hash_of(key));
-    return place == NULL ? NULL : map->entries[*place - 1].value;
+    const uint32_t *bucket = find_bucket(map, key, hash_of(key));
+    return bucket == NULL ? NULL : map->entries[*bucket - 1].value;
 }
 
 void *map_put(struct map *map, struct bytes key, void *value)
@@ -147,10 +147,10 @@ void *map_put(struct map *map, struct bytes key, void *value)
     assert(key.len < UINT32_MAX);
 
     uint32_t hash = hash_of(key);
-    const uint32_t *place = find_place(map, key, hash);
-    if (place != NULL) {
-        void *old_value = map->entries[*place - 1].value;
-        map->entries[*place - 1].value = value;
+    const uint32_t *bucket = find_bucket(map, key, hash);
+    if (bucket != NULL) {
+        void *old_value = map->entries[*bucket - 1].value;
+        map->entries[*bucket - 1].value = value;
         return old_value;
     }
 
@@ -173,14 +173,14 @@ void *map_put(struct map *map, struct bytes key, void *value)
 
 void *map_remove(struct map *map, struct bytes key)
 {
-    uint32_t *place = find_place(map, key, hash_of(key));
-    if (place == NULL)
+    uint32_t *bucket = find_bucket(map, key, hash_of(key));
+    if (bucket == NULL)
         return NULL;
 
-    struct map_entry *entry = &map->entries[*place - 1];
+    struct map_entry *entry = &map->entries[*bucket - 1];
     void *ret = entry->value;
     entry_done(entry);
-    *place = TABLE_REMOVED;
+    *bucket = TABLE_REMOVED;
     map->live_count--;
     return ret;
 }
