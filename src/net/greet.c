@@ -406,7 +406,7 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
 
 /* Calls on_contacted if a node of some cluster has connected and regards this node as a member. A blank node thus
  * learns that a cluster exists, and does not create another one. is_compatible: check_compatible has passed. */
-static void report_caller(struct net *net, const struct hello *hello, bool is_compatible)
+static void report_inbound(struct net *net, const struct hello *hello, bool is_compatible)
 {
     bool is_probe = hello->to == 0; /* it only asks which node listens here */
     if (is_probe || cluster_identity_is_none(&hello->identity) || net->events.on_contacted == NULL)
@@ -436,11 +436,11 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* Call report_caller even if the check has failed: a restore may rename the nodes, and a node from before or after
+    /* Call report_inbound even if the check has failed: a restore may rename the nodes, and a node from before or after
      * that restore must be noticed although it uses the wrong name. */
     err = check_compatible(net, hello, expected, why);
     if (expected == NULL)
-        report_caller(net, hello, /* is_compatible */ err == OK);
+        report_inbound(net, hello, /* is_compatible */ err == OK);
     if (err != OK)
         return err;
 

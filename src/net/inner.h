@@ -60,7 +60,7 @@ struct net_outlet {
 
 enum { NET_OUTLETS = HELLO_LANES - 1 };
 
-/* Returns the index of a lane in the arrays `outlets` and `incoming` of a peer. The numbers of the lanes begin at 1. */
+/* Returns the index of a lane in the arrays `outlets` and `inbound` of a peer. The numbers of the lanes begin at 1. */
 static inline unsigned index_of_lane(enum hello_lane lane)
 {
     return lane - HELLO_LANE_MAIN;
@@ -74,8 +74,8 @@ struct net_peer {
     struct net_addresses last_resolved;  /* the result of the last successful lookup of `address` */
     char address[NET_ADDRESS_MAX_BYTES]; /* changed under net->lock */
     struct net_outlet outlets[NET_OUTLETS];
-    struct net_link *incoming[NET_OUTLETS]; /* owned; accepted connections, at index_of_lane */
-    struct net_peer_info info;              /* from the last HELLO; strings under net->lock */
+    struct net_link *inbound[NET_OUTLETS]; /* owned; accepted connections, at index_of_lane */
+    struct net_peer_info info;             /* from the last HELLO; strings under net->lock */
     bool has_nonce;
     uint8_t nonce[HELLO_NONCE_BYTES];
     bool is_up;
@@ -101,12 +101,10 @@ void net_peer_reset(struct net_peer *peer);
 /* Attaches an inbound link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
  * lane. Also reconnects this node's own links to the peer if needed, and reports the peer as down or up. `version` is
  * the protocol version that the link will use. */
-void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello,
-                              uint16_t version);
-/* Called when a link that the peer made to this node has closed. Removes it from peer->incoming and logs the loss. If
+void net_peer_attach_inbound(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version);
+/* Called when a link that the peer made to this node has closed. Removes it from peer->inbound and logs the loss. If
  * it was the MAIN link, the peer is now down. */
-void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause,
-                              const struct why *why);
+void net_peer_detach_inbound(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why);
 /* Passes a frame from an open inbound link to on_packet or on_frame (struct net_events). After an error the link
  * is closed. */
 enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why);

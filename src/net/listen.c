@@ -58,7 +58,7 @@ static enum err handle_hello(struct net_link *link, const struct frame *frame, s
     } else if (hello.to == 0) { /* a HELLO without a receiver is a probe, which needs only the reply */
         reply_and_close(link, (struct hello_reply){.err = OK, .version = hello_common_version(&hello)});
     } else {
-        net_peer_attach_incoming(peer, link, &hello, hello_common_version(&hello));
+        net_peer_attach_inbound(peer, link, &hello, hello_common_version(&hello));
     }
     return OK;
 }
@@ -87,7 +87,7 @@ static enum err handle_refusal(struct net_link *link, const struct frame *frame,
 
 /* Receives the frames of an inbound link. The first is the peer's HELLO. A HELLO_REPLY after it means that the peer
  * refuses this node's answer. Everything else is normal traffic. */
-static enum err on_incoming_frame(struct net_link *link, const struct frame *frame, struct why *why)
+static enum err on_inbound_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
     if (link->state == NET_LINK_GREETING)
         return handle_hello(link, frame, why);
@@ -98,24 +98,24 @@ static enum err on_incoming_frame(struct net_link *link, const struct frame *fra
 
 /* Called after the TLS handshake of an inbound link. There is nothing to do, because the connecting side sends the
  * first frame. */
-static void on_incoming_connected(struct net_link *link)
+static void on_inbound_connected(struct net_link *link)
 {
     (void)link;
 }
 
 /* Called when an inbound link has room for more data. There is nothing to do, because such a link has no send
  * queue: this node sends on the links that it has made itself. */
-static void on_incoming_writable(struct net_link *link)
+static void on_inbound_writable(struct net_link *link)
 {
     (void)link;
 }
 
 /* Called when an inbound link has closed. Detaches it from its peer. For a link that had no peer yet, logs only
  * invalid data and a failed TLS handshake; refuse_link has logged a refused HELLO. */
-static void on_incoming_closed(struct net_link *link, enum net_close cause, const struct why *why)
+static void on_inbound_closed(struct net_link *link, enum net_close cause, const struct why *why)
 {
     if (link->peer != NULL) {
-        net_peer_detach_incoming(link->peer, link, cause, why);
+        net_peer_detach_inbound(link->peer, link, cause, why);
     } else if (cause == NET_CLOSE_GARBAGE) {
         log_every(NET_LOG_EVERY_MS, LOG_LEVEL_WARN, "net", "closing a connection that sent invalid data",
                   "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
@@ -126,11 +126,11 @@ static void on_incoming_closed(struct net_link *link, enum net_close cause, cons
     }
 }
 
-static const struct net_link_owner incoming_owner = {
-    .on_connected = on_incoming_connected,
-    .on_frame = on_incoming_frame,
-    .on_writable = on_incoming_writable,
-    .on_closed = on_incoming_closed,
+static const struct net_link_owner inbound_owner = {
+    .on_connected = on_inbound_connected,
+    .on_frame = on_inbound_frame,
+    .on_writable = on_inbound_writable,
+    .on_closed = on_inbound_closed,
 };
 
 /* Returns whether the link comes from the host of this address. The ports may differ. */
@@ -197,7 +197,7 @@ static void on_accept(struct evconnlistener *listener, evutil_socket_t fd, struc
         COUNT(net->pending_evicted, 1);
         close_oldest_pending(net);
     }
-    (void)net_link_accept_take(net, &incoming_owner, fd, remote, (socklen_t)remote_len);
+    (void)net_link_accept_take(net, &inbound_owner, fd, remote, (socklen_t)remote_len);
 }
 
 /* Called by libevent when accept(2) has failed. Stops accepting for a moment: the usual cause is a lack of file

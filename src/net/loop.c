@@ -30,10 +30,10 @@
 
 enum { LOOP_MAGIC = 0x4c4f4f50, SLEEP_MAX_MS = 60000, POLLS_MAX = 64 };
 
-struct net_job {
+struct net_task {
     void (*fn)(void *arg);
     void *arg;
-    struct net_job *next;
+    struct net_task *next;
 };
 
 struct net_loop {
@@ -45,9 +45,9 @@ struct net_loop {
     void *arg; /* borrowed */
     bool may_have_more_input;
     atomic_bool is_turn_wanted, is_asleep, is_stopping;
-    atomic_bool has_jobs; /* avoids taking the lock if there are none */
+    atomic_bool has_tasks; /* avoids taking the lock if there are none */
     struct mutex lock;
-    struct net_job *first_job, **jobs_tail; /* under lock; owned. jobs_tail: where the next task is linked */
+    struct net_task *first_task, **tasks_tail; /* under lock; owned. tasks_tail: where the next task is linked */
     struct thread_owner owner;
     struct thread thread;
 };
@@ -114,7 +114,7 @@ enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loo
     loop->on_turn = on_turn;
     loop->arg = arg;
     mutex_init(&loop->lock);
-    loop->jobs_tail = &loop->first_job;
+    loop->tasks_tail = &loop->first_task;
 
     enum err err = loop_open(loop, why);
     if (err != OK) {
@@ -125,23 +125,23 @@ enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loo
     return OK;
 }
 
-static void run_jobs(struct net_loop *loop)
+static void run_tasks(struct net_loop *loop)
 {
-    if (!atomic_exchange(&loop->has_jobs, false))
+    if (!atomic_exchange(&loop->has_tasks, false))
         return;
 
     /* Take the whole list, and run it without the lock, because a task may post another one. */
     mutex_lock(&loop->lock);
-    struct net_job *job = loop->first_job;
-    loop->first_job = NULL;
-    loop->jobs_tail = &loop->first_job;
+    struct net_task *task = loop->first_task;
+    loop->first_task = NULL;
+    loop->tasks_tail = &loop->first_task;
     mutex_unlock(&loop->lock);
 
-    while (job != NULL) {
-        struct net_job *next = job->next;
-        job->fn(job->arg);
-        free(job);
-        job = next;
+    while (task != NULL) {
+        struct net_task *next = task->next;
+        task->fn(task->arg);
+        free(task);
+        task = next;
     }
 }
 
@@ -152,8 +152,8 @@ void net_loop_free(struct net_loop *loop)
     assert(!loop->thread.is_started);
 
     /* Repeat until no task is left, because a task may post another one. */
-    while (atomic_load(&loop->has_jobs))
-        run_jobs(loop);
+    while (atomic_load(&loop->has_tasks))
+        run_tasks(loop);
 
     /* After a failed loop_open, some of these do not exist. The two events are created together. */
     if (loop->wake_event != NULL) {
@@ -220,7 +220,7 @@ void net_loop_run(struct net_loop *loop)
     block_sigpipe();
 
     for (;;) {
-        run_jobs(loop);
+        run_tasks(loop);
         uint64_t deadline_ms = loop->on_turn != NULL ? loop->on_turn(loop->arg) : /* no deadline */ UINT64_MAX;
         bool is_last_turn = deadline_ms == 0;
         if (is_last_turn || atomic_load(&loop->is_stopping))
@@ -239,7 +239,7 @@ void net_loop_stand_in(struct net_loop *loop, const atomic_bool *is_back)
     /* Unlike net_loop_run, ignore requests to stop: only the loop's own thread ends the loop. That thread also takes
      * loop->owner back, in net_loop_resume. */
     while (!atomic_load(is_back)) {
-        run_jobs(loop);
+        run_tasks(loop);
         uint64_t deadline_ms = loop->on_turn(loop->arg);
         if (!atomic_load(is_back))
             loop_wait(loop, deadline_ms);
@@ -297,14 +297,14 @@ void net_loop_stop(struct net_loop *loop)
 
 void net_post(struct net_loop *loop, void (*fn)(void *arg), void *arg)
 {
-    struct net_job *job = alloc_zero(sizeof(*job));
-    job->fn = fn;
-    job->arg = arg;
+    struct net_task *task = alloc_zero(sizeof(*task));
+    task->fn = fn;
+    task->arg = arg;
 
     mutex_lock(&loop->lock);
-    *loop->jobs_tail = job;
-    loop->jobs_tail = &job->next;
-    atomic_store(&loop->has_jobs, true);
+    *loop->tasks_tail = task;
+    loop->tasks_tail = &task->next;
+    atomic_store(&loop->has_tasks, true);
     mutex_unlock(&loop->lock);
 
     net_loop_wake(loop);

@@ -94,7 +94,7 @@ static void check_newer_peers(struct net *net)
 
         /* While a newer peer is connected, keep reminding the user of this module that the table may be outdated.
          * The peer belongs to this cluster, so its cluster identity is this node's. */
-        bool is_connected = peer->incoming[index_of_lane(HELLO_LANE_MAIN)] != NULL;
+        bool is_connected = peer->inbound[index_of_lane(HELLO_LANE_MAIN)] != NULL;
         if (is_connected && net->events.on_contacted != NULL)
             net->events.on_contacted(peer->id, peer->name, &net->identity, net->events.arg);
 

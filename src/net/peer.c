@@ -4,7 +4,7 @@
  * The *owner* is here the user of this module (net->events).
  *
  * A peer has an outlet for each lane: MAIN is always connected, and INSTALL only while there are frames to send.
- * peer->incoming has the links that the peer made to this node. States of an outlet:
+ * peer->inbound has the links that the peer made to this node. States of an outlet:
  *
  *     BACKOFF -> RESOLVING (the host name) -> CONNECTING (tries each address) -> OPEN -> BACKOFF
  *
@@ -111,24 +111,24 @@ void net_outlet_connect_now(struct net_outlet *outlet)
  * After the peer's container restarts, DNS may return its old address for a while. The peer can still connect to this
  * node, and so shows its new address. A blank peer gets no such fallback: it is trusted only if it answers at its
  * configured address. */
-static bool outlet_add_source_address(struct net_outlet *outlet)
+static bool outlet_add_inbound_address(struct net_outlet *outlet)
 {
     const struct net_peer *peer = outlet->peer;
-    const struct net_link *in = peer->incoming[index_of_lane(HELLO_LANE_MAIN)];
+    const struct net_link *in = peer->inbound[index_of_lane(HELLO_LANE_MAIN)];
     struct net_addresses *list = &outlet->addresses;
-    struct net_address source;
+    struct net_address address;
 
     if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX)
         return false;
     /* Combine the link's remote IP with the port of the peer's configured address. */
-    if (!net_address_of_caller(in->remote, peer->address, &source))
+    if (!net_address_of_caller(in->remote, peer->address, &address))
         return false;
 
     /* Do not try an address twice. */
     for (unsigned i = 0; i < list->count; i++)
-        if (list->items[i].len == source.len && memcmp(&list->items[i].raw, &source.raw, source.len) == 0)
+        if (list->items[i].len == address.len && memcmp(&list->items[i].raw, &address.raw, address.len) == 0)
             return false;
-    list->items[list->count++] = source;
+    list->items[list->count++] = address;
     return true;
 }
 
@@ -136,7 +136,7 @@ static bool outlet_add_source_address(struct net_outlet *outlet)
  * that the peer connects from. Does not advance address_index. */
 static bool outlet_ensure_next_address(struct net_outlet *outlet)
 {
-    return outlet->address_index + 1 < outlet->addresses.count || outlet_add_source_address(outlet);
+    return outlet->address_index + 1 < outlet->addresses.count || outlet_add_inbound_address(outlet);
 }
 
 /* Called when the lookup of the peer's host name has ended. Chooses the addresses to try, and begins to connect. If the
@@ -150,7 +150,7 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
      * none, the last resort is the IP address from which the peer has connected to this node, if it has. */
     if (found == NULL && outlet->peer->last_resolved.count == 0) {
         outlet->addresses.count = 0; /* outlet_start has already set address_index to 0 */
-        if (outlet_add_source_address(outlet))
+        if (outlet_add_inbound_address(outlet))
             outlet_try_addresses(outlet);
         else
             outlet_back_off(outlet, why->text);
@@ -378,8 +378,8 @@ static void outlet_try_addresses(struct net_outlet *outlet)
     struct why why = {0};
     outlet->state = NET_OUTLET_CONNECTING;
 
-    /* At the end of the list, outlet_add_source_address may append one more: the IP that the peer connects from. */
-    for (; outlet->address_index < outlet->addresses.count || outlet_add_source_address(outlet);
+    /* At the end of the list, outlet_add_inbound_address may append one more: the IP that the peer connects from. */
+    for (; outlet->address_index < outlet->addresses.count || outlet_add_inbound_address(outlet);
          outlet->address_index++) {
         const struct net_address *address = &outlet->addresses.items[outlet->address_index];
         if (net_link_connect(net, &outlet_callbacks, address, &outlet->link, &why) == OK) {
@@ -464,7 +464,7 @@ void net_peer_free(struct net_peer *peer)
 {
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         outlet_done(&peer->outlets[i]);
-        net_link_free(peer->incoming[i]);
+        net_link_free(peer->inbound[i]);
     }
     free(peer);
 }
@@ -514,8 +514,8 @@ void net_peer_reset(struct net_peer *peer)
     peer->has_nonce = false;
 
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
-        net_link_free(peer->incoming[i]);
-        peer->incoming[i] = NULL;
+        net_link_free(peer->inbound[i]);
+        peer->inbound[i] = NULL;
         outlet_restart(&peer->outlets[i]);
     }
 
@@ -534,7 +534,7 @@ static void update_up_state(struct net_peer *peer, bool is_gone)
 {
     struct net *net = peer->net;
     bool can_send = net_peer_outlet(peer, HELLO_LANE_MAIN)->state == NET_OUTLET_OPEN;
-    bool can_receive = peer->incoming[index_of_lane(HELLO_LANE_MAIN)] != NULL;
+    bool can_receive = peer->inbound[index_of_lane(HELLO_LANE_MAIN)] != NULL;
     atomic_store(&peer->status_can_send, can_send);
     atomic_store(&peer->status_can_receive, can_receive);
 
@@ -587,7 +587,7 @@ static void record_hello(struct net_peer *peer, const struct hello *hello, uint1
 
 /* ---- connections from the peer -------------------------------------------------------------------- */
 
-void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
+void net_peer_attach_inbound(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
 {
     /* A changed start counter means that the peer's previous process is gone. Compare now, because record_hello
      * overwrites peer->boot. */
@@ -595,8 +595,8 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
 
     /* A new link replaces the old one, which the peer has given up. */
     enum hello_lane lane = hello->lane;
-    struct net_link *old_link = peer->incoming[index_of_lane(lane)];
-    peer->incoming[index_of_lane(lane)] = NULL;
+    struct net_link *old_link = peer->inbound[index_of_lane(lane)];
+    peer->inbound[index_of_lane(lane)] = NULL;
     net_link_free(old_link);
     record_hello(peer, hello, version);
 
@@ -626,14 +626,14 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
      * So update the state twice: first without the new link, which reports "down" if the peer was up, then with it. */
     if (lane == HELLO_LANE_MAIN)
         update_up_state(peer, /* is_gone */ is_restarted);
-    peer->incoming[index_of_lane(lane)] = link;
+    peer->inbound[index_of_lane(lane)] = link;
     update_up_state(peer, /* is_gone */ false);
 }
 
-void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why)
+void net_peer_detach_inbound(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why)
 {
-    assert(peer->incoming[index_of_lane(link->lane)] == link);
-    peer->incoming[index_of_lane(link->lane)] = NULL;
+    assert(peer->inbound[index_of_lane(link->lane)] == link);
+    peer->inbound[index_of_lane(link->lane)] = NULL;
     if (cause == NET_CLOSE_GARBAGE)
         COUNT(peer->garbage, 1);
 
