@@ -1,26 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Distributes the member table and the list of leaders. Once a second, the leader of slot 0 sends each node an
- * announcement with the leader of every slot, and with the member table if the node's copy is older. The node
- * answers with a report: which slots it leads, and which of them are *settled*: their Raft configuration matches the
- * member table. In this way nodes without a replica of slot 0 learn the members, nodes without a replica of a slot
- * learn where to forward calls, and the leader of slot 0 learns when a change is complete.
+ * announcement with the leader of every slot, and with the member table if the node's copy is older. The node answers
+ * with a report: which slots it leads, and which of them are settled. In this way nodes without a replica of slot 0
+ * learn the members, nodes without a replica of a slot learn where to forward calls, and the leader of slot 0 learns
+ * when a change is complete.
  *
  * Every node that has accepted a connection with a blank node also sends an announcement to that node. That
  * announcement includes the cluster identity, with which the blank node joins the cluster (bootstrap.c). Nodes that do
  * not lead slot 0 also use announcements to relay the table to peers that may have missed it.
  *
  * An announcement is the body of a CALL_ADMIN: le64 revision, varint number of slots (0 if the sender does not lead
- * slot 0), a varint leader per slot, block table (empty if unchanged), block cluster identity (wire/identity.h;
- * empty unless the receiver is blank). A report is: le64 revision, block with one byte of REPORT_ bits per slot. A
- * block is a sequence of bytes with a length prefix.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). Slot 0 also stores the member table.
- *   - member table: lists the nodes, and which of them should hold each slot. Each change raises its *revision*;
- *     revision 0 is the table with which the cluster began.
- *   - blank: a node whose data directory belongs to no cluster yet.
- *   - call: an asynchronous request (struct node_call). waiter_open registers it, forward_call sends it to another
- *     node, and waiter_finish ends it, which runs its on_done. */
+ * slot 0), a varint leader per slot, block table (empty if unchanged), block cluster identity (wire/identity.h; empty
+ * unless the receiver is blank). A report is: le64 revision, block with one byte of REPORT_ bits per slot. A block has
+ * a length prefix. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -419,7 +411,6 @@ void member_handle_announcement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* Decode the announcement; the top of the file has its format. */
     struct reader reader = reader_of(blob_bytes(call->command));
     uint64_t revision = reader_le64(&reader);
     node_id from = forward_sender(node, call);
@@ -449,8 +440,6 @@ void member_handle_announcement(struct group *group, struct node_call *call)
         return;
     }
 
-    /* A sender that this node's table lacks is normally refused. The exception is a node that was added while this
-     * one was away, and that brings the newer table. */
     if (!is_from_member && !accepts_table_from_stranger(node, from, &table)) {
         members_done(&table);
         waiter_finish(node, call, ERR_UNREADY, NULL);

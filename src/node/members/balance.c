@@ -11,13 +11,8 @@
  * majority, and the slot accepts no writes meanwhile. After such a failure the peer is offered only one slot, after
  * a delay that doubles each time.
  *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group) and leader.
- *   - move, transfer, hand over: the leadership of a slot passes to another replica. No data moves.
- *   - plan: a list of moves, and for each node the number of slots that it leads `before` and `after` them. The
- *     planning functions identify a node by its index in plan->nodes.
- *   - candidate: a node that could take over the leadership of a slot.
- *   - capacity: how many more slots a node may be given in this plan. */
+ * A *move* transfers the leadership of one slot; no data moves. The planning functions identify a node by its index in
+ * plan->nodes. */
 #include "node/members/balance.h"
 
 #include "node/disk/disk.h"
@@ -211,8 +206,7 @@ static void add_candidates(const struct group *group, const struct node_leader_p
         if (node_index != BALANCE_NO_NODE && is_disk_low)
             capacity[node_index] = 0;
 
-        /* The peer must be answering and receiving entries normally, and may lack at most LAG_MAX of them.
-         * peer->match is the last log index that it is known to have. */
+        /* The peer must be answering and receiving entries normally, and may lack at most LAG_MAX of them. */
         bool is_up_to_date =
             peer->active && peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index;
         if (!is_busy && is_up_to_date && peer->may_lead)

@@ -5,24 +5,15 @@
  *
  *   - A node that is the only one in 'cluster.members' creates a cluster at its first start.
  *   - Of several blank nodes, the one whose name sorts first creates the cluster, when it is connected to all of
- *     'cluster.members' and each of them is blank. It stores these nodes, with the ids of their data directories
- *     (incarnations), as the first member table. That table also gives the first Raft configuration of each slot.
+ *     'cluster.members' and each of them is blank. It stores these nodes, with their incarnations, as the first member
+ *     table (revision 0). They are the *founders*. That table also gives the first Raft configuration of each slot.
  *   - Every other blank node waits until a node of a cluster has accepted its connection, and receives identity, first
  *     table and current table from that node (announce.c). It looks up its id in the table by name.
  *
  * Nodes that lost their disks therefore cannot create a second cluster. A node in 'cluster.members' that still has data
  * prevents that: if it is reachable, it is not blank, and otherwise not all nodes are connected. A member outside that
  * list prevents a second cluster as soon as it connects (grow.c). An interrupted creation can continue, because any
- * node of the cluster can send the identity to the others.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). Slot 0 also stores the values of the whole
- *     node.
- *   - member table: lists the nodes, one *row* each, and which of them should hold each slot. The *first* table has
- *     revision 0, and its members are the *founders*.
- *   - offer: the identity and tables that a cluster has sent to this blank node, to invite it.
- *   - caller: a node with data that has connected to this node as to a member of its cluster (growth.caller_name).
- *   - rejection: the error with which this node refuses all requests; OK if there is none (node_rejection). */
+ * node of the cluster can send the identity to the others. */
 #include <stdio.h>
 #include <string.h>
 
@@ -122,7 +113,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     enum err err = save_membership(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
-        publish_history_id(node); /* copies a part of the identity to where other threads can read it */
+        publish_history_id(node);
         members_done(&membership->first);
         membership->first = *first;
         *first = (struct members){0};
@@ -202,8 +193,6 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
 
-    /* A restore from a backup makes a cluster of one node, to which grow.c later adds the other nodes. Record for
-     * grow.c whether this data directory comes from a restore. */
     enum err err = read_is_restored(node, why);
     if (err != OK)
         return err;
@@ -211,7 +200,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     /* Normally the node already belongs to a cluster, and needs only its stored identity and id. ERR_NOT_FOUND means
      * that it is blank. */
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
-    publish_history_id(node); /* shows other threads which cluster this is, if any */
+    publish_history_id(node);
     if (err == OK)
         set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
@@ -286,7 +275,6 @@ static void create_cluster(struct node *node)
     for (uint32_t i = 0; i < first.rows_count; i++)
         (void)change_update_row(node, &first.rows[i]);
 
-    /* Assign the slots to the nodes. */
     bool is_placed = placement_plan(&first, node->options.slot_count);
     assert(is_placed);
 
@@ -357,8 +345,8 @@ void bootstrap_tick(struct node *node)
      * connected and blank.
      *
      * But this node may be blank only because it has lost its disk, and must then not create a second cluster. There
-     * are two signs of that. A node with data has connected to this node (a caller). Or this node refuses all requests
-     * (a rejection), for example because a peer remembers its previous data directory. */
+     * are two signs of that. A node with data has connected to this node. Or this node refuses all requests, for
+     * example because a peer remembers its previous data directory. */
     bool blocker_has_data = false;
     node_id blocking_id = find_blocking_node(node, &blocker_has_data);
     bool has_caller = node->membership->growth.caller_name[0] != 0;

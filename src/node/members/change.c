@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes the member table, which lists the nodes of the cluster and says which nodes store each slot. An operator
- * requests such a change, for example to add or remove a node.
+/* Changes the member table, for example when an operator adds or removes a node.
  *
  * The table is stored in slot 0. The leader of that slot validates the request, builds the next table from the current
  * one, and proposes it as a Raft command. A request waits until the previous table is applied. The command has no
@@ -8,21 +7,7 @@
  *
  * The leader also makes changes without a request. It records the incarnation of a new node, after which no other
  * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. And it
- * marks a leaving node as removed once all slots are settled.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). Its *place* is the set of nodes that the
- *     table assigns it to. It is *settled* when its Raft configuration matches the table.
- *   - row: one member's item in the table. A member is *active*, *draining* (it gives up its slots, but stays),
- *     *leaving* or *removed*. It is *live* until it is removed, and *staying* while active or draining.
- *   - revision: the version of the table; 0 is the initial one. `next` is the table that is being built.
- *   - operation: a requested change, which runs until all slots are settled (operation.c). The API calls it a job.
- *   - incarnation: the random id of a node's data directory; 0: the node has never connected.
- *   - namesake, successor: the old and the new member, when a node that has lost its disk is replaced under its
- *     name.
- *   - feature level: the version of the commands and formats that a build can read.
- *   - cluster time: the wall-clock time that the nodes use. It follows the clocks of a majority of the members.
- *   - call: a request (struct node_call). waiter_finish answers it. */
+ * marks a leaving node as removed once all slots are settled. */
 #include <stdio.h>
 #include <string.h>
 
@@ -58,8 +43,8 @@ static bool has_active_member(const struct members *table)
     return false;
 }
 
-/* If the change replaces a member by a new member with the same name, returns the old member: the new one's
- * namesake. Otherwise returns NULL. */
+/* If the change replaces a member by a new member with the same name, returns the old member: the new one's *namesake*.
+ * Otherwise returns NULL. */
 static const struct members_row *find_namesake(const struct members *table, const struct node_member_change *change)
 {
     if (change->what != NODE_MEMBER_ADD)
@@ -476,7 +461,7 @@ static enum err check_quorums(const struct node *node, const struct members *fro
 {
     for (slot_id slot = 0; slot < to->places_count; slot++) {
         /* The slot's present voters must commit its move. They are its nodes in `from`, unless an earlier operation is
-         * still moving the slot there from its old place. */
+         * still moving the slot there from its old replica set. */
         if (slot < from->places_count) {
             bool can_commit = has_majority_up(node, &from->places[slot]) || has_majority_in_old_place(node, slot);
             if (!can_commit)
@@ -508,8 +493,7 @@ struct clock_count {
     int up, down;
 };
 
-/* The cluster time is derived from the clocks of a majority of the members, so a change of members must leave enough of
- * them up (check_clocks). Counts how many members of `table` are up and how many are down. Leaves out members that are
+/* Counts how many members of `table` are up and how many are down, for check_clocks. Leaves out members that are
  * leaving or removed, or have never connected. */
 static struct clock_count count_clocks(const struct node *node, const struct members *table)
 {
@@ -599,7 +583,7 @@ static void copy_as_next_revision(const struct node *node, struct members *next)
     next->revision++;
 }
 
-/* Applies the requested change to `next`, but does not plan new places for the slots. */
+/* Applies the requested change to `next`, but does not plan new replica sets for the slots. */
 static enum err apply_to_members(const struct node *node, struct node_member_change *change, struct members *next,
                                  struct why *why)
 {
@@ -635,8 +619,8 @@ static struct placement_down list_down_nodes(const struct node *node)
     return ret;
 }
 
-/* Plans the places of all slots in `next`, which must have an active member. If the number of replicas changes, the
- * plan prefers nodes that are up. Other plans ignore which nodes are down, so that they do not depend on which node
+/* Plans the replica sets of all slots in `next`, which must have an active member. If the number of replicas changes,
+ * the plan prefers nodes that are up. Other plans ignore which nodes are down, so that they do not depend on which node
  * happens to be restarting. */
 static void place_slots(const struct node *node, struct members *next)
 {
@@ -647,16 +631,16 @@ static void place_slots(const struct node *node, struct members *next)
     assert(is_placed);
 }
 
-/* Applies the change to the rows and the places of `next`, and records it there as a running operation. A cancel, and
- * the finalizing of an upgrade, are applied but start no operation. */
+/* Applies the change to the rows and the replica sets of `next`, and records it there as a running operation. A cancel,
+ * and the finalizing of an upgrade, are applied but start no operation. */
 static enum err apply_change(const struct node *node, struct node_member_change *change, struct members *next,
                              struct why *why)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *namesake = find_namesake(table, change);
 
-    /* namesake is NULL unless the change replaces a member by a new node with the same name. That is meant for a
-     * member that has lost its disk, so it is refused while the member is up. */
+    /* A replacement under the same name is meant for a member that has lost its disk, so it is refused while the member
+     * is up. */
     if (namesake != NULL && node_peer_is_up(node, namesake->id))
         return why_set(why, ERR_CONFLICT, "another process with the name %s is a member, and is up", namesake->name);
 
@@ -670,7 +654,7 @@ static enum err apply_change(const struct node *node, struct node_member_change 
     if (!has_active_member(next))
         return why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
 
-    /* Cancelling an operation and finalizing an upgrade need no new places, and are not operations themselves. */
+    /* Cancelling an operation and finalizing an upgrade need no new replica sets, and are not operations themselves. */
     bool starts_operation = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
     if (!starts_operation)
         return OK;
@@ -826,7 +810,6 @@ static void propose_and_answer(struct group *group, struct node_call *call, cons
     log_info("node", "changing the member table", "what=%d node=%u replaces=%u", (int)change->what,
              (unsigned)change->id, (unsigned)change->replaces);
 
-    /* The call waits until the entry at this position is applied. */
     call->priv.index = pos.index;
     call->priv.term = pos.term;
     waiter_add_command(group, call);
@@ -837,7 +820,7 @@ void member_change(struct group *group, struct node_call *call)
     struct node *node = group->node;
     struct node_member_change change;
 
-    /* `group` is slot 0. Unless this node leads it, route_to_leader takes over the call and returns true. */
+    /* `group` is slot 0. */
     if (route_to_leader(group, call))
         return;
     if (!placement_read_change(blob_bytes(call->command), &change)) {
@@ -845,7 +828,6 @@ void member_change(struct group *group, struct node_call *call)
         return;
     }
 
-    /* A halted replica applies no entries, because one of them needs damaged data. */
     if (replica_is_halted(group)) {
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
@@ -922,7 +904,6 @@ void change_undo_replacement(const struct node *node, const struct members_row *
     inherit_slots(node, successor, next, row->id);
     members_find(next, successor->id)->state = MEMBERS_LEAVING;
 
-    /* Mark the operation that was adding the successor as cancelled. */
     operation_cancel_additions(next, row->name, node_time_ms(node));
 }
 
@@ -1023,8 +1004,7 @@ void change_each_second(struct node *node)
     struct members next = {0};
     copy_as_next_revision(node, &next);
 
-    /* Both functions below write into `next` what the members have reported about themselves, and return whether it
-     * is worth proposing. The initial table is a special case: it is replaced only when all members have connected. */
+    /* The initial table is a special case: it is replaced only when all members have connected. */
     bool is_initial = node->membership->table.revision == 0;
     bool should_propose = is_initial ? make_first_revision(node, &next) : record_reports_and_progress(node, &next);
     if (should_propose)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Grows a cluster of one node to the nodes in its 'cluster.members', and detects a node that runs apart from its
- * real cluster. Once a second, the single node *probes* each listed node: it connects only to ask who is there. If all
- * are blank and list this node too, it adds them in one step, as 'lethectl node add' would.
+/* Grows a cluster of one node to the nodes in its 'cluster.members', and detects a node that runs apart from its real
+ * cluster. Once a second, the single node probes each listed node. If all are blank and list this node too, it adds
+ * them in one step, as 'lethectl node add' would.
  *
  * A restored node does not wait for all of them: some may be broken, and the operator has chosen its data. It adds
  * those that are there, and continues to probe until it has added the last one. Every node has the alarm missing_nodes
@@ -21,27 +21,17 @@
  *   - If a restore has made one cluster from the other, restored.c decides.
  *
  * A refusal outlasts a restart only if a probe has found the other node, because the operator has chosen that address.
- * Anyone can *call*, that is connect and claim to be such a node. So a call counts only for CALL_VALID_MS. A real
- * member calls for as long as it runs.
+ * Anyone can connect and claim to be such a node. So an inbound connection counts only for CALL_VALID_MS. A real member
+ * keeps connecting for as long as it runs.
  *
  * A node of an unrelated cluster cannot stop a cluster of several nodes. The exception is its first
  * start: the listed nodes may all have lost their disks, while members that were added later still have data. Those
  * members connect within seconds. A blank node to which such a member has connected begins no cluster (bootstrap.c).
  * If the cluster has already begun, the node raises other_cluster.
  *
- * Terms:
- *   - listed: named in the option 'cluster.members'. A listed node is *missing* if the member table has never had
- *     its name.
- *   - member table: the cluster's own record of its nodes. The Raft group of slot 0 (node->groups[0]) stores it.
- *   - blank: a node whose data directory belongs to no cluster yet.
- *   - addable: a missing node that is blank and lists this node too. An *obstacle* is a text that tells the operator
- *     why a node is not added.
- *   - round: one probe of each missing node, one after the other.
- *   - dispute: the time in which this node refuses writes, because another node has the data of another cluster.
- *   - unknown member: a node that has data of this cluster, although the member table lacks it.
- *   - relative: a cluster that a restore has made from this one, or the reverse. This node may have *stopped*
- *     serving in favour of a relative. A restored node is *unused* until a client writes or a node joins
- *     (restored.c). */
+ * A listed node is *missing* if the member table has never had its name. It is *addable* if it is also blank and lists
+ * this node too. A *round* probes each missing node once. A *dispute* is the time in which this node refuses writes
+ * because of the alarm other_cluster. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -55,7 +45,7 @@
 enum {
     STARTUP_WAIT_MS = 3000, /* wait after startup for unknown members, which reconnect every 2 s */
     YOUNG_MS = 10000,       /* how long unknown members are noticed after a blank start; allows for slow DNS */
-    CALL_VALID_MS = 10000,  /* how long a call counts; allows for a few failed attempts to connect */
+    CALL_VALID_MS = 10000,  /* how long an inbound connection counts; allows for a few failed attempts */
     ADD_TIMEOUT_MS = 10000, /* time limit of the call that adds a node */
     LOG_EVERY_MS = 30000
 };
@@ -218,9 +208,9 @@ static void refuse_writes(struct node *node)
 }
 
 /* Records node `id`, which has data of this cluster, as an unknown member if the member table lacks it. This node then
- * refuses requests (grow_rejection). is_probed says that a probe has found the node; otherwise the node has called.
- * There is room for one record. A probe is better evidence than a call, so a call never overwrites what a probe has
- * recorded. */
+ * refuses requests (grow_rejection). is_probed says that a probe has found the node; otherwise the node has connected
+ * here. There is room for one record. A probe is better evidence than an inbound connection, which therefore never
+ * overwrites what a probe has recorded. */
 static void record_if_unknown_member(struct node *node, node_id id, bool is_probed)
 {
     struct growth *growth = &node->membership->growth;
@@ -252,7 +242,7 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
     }
 
     /* A probe goes to an address that the operator has configured, so its answer is trusted: alarm_raise saves the
-     * alarm across restarts. An incoming connection can be from anyone, so alarm_hold keeps the alarm only in memory,
+     * alarm across restarts. An inbound connection can be from anyone, so alarm_hold keeps the alarm only in memory,
      * and grow_tick ends the alarm when the other node stops connecting. */
     if (is_probed)
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
@@ -263,8 +253,7 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
 
 /* Called when this node meets the node `id`, which has data of the cluster `theirs`. If this node believes that it is
  * the only member, one of the two may run on the wrong data directory. This node then refuses writes, or all requests
- * if its own data seems to be old. is_probed is true if this node has connected to the other node, and false if the
- * other node has connected here. */
+ * if its own data seems to be old. is_probed: as for raise_other_cluster. */
 static void handle_node_with_data(struct node *node, node_id id, const char *name,
                                   const struct cluster_identity *theirs, bool is_probed)
 {
@@ -308,9 +297,9 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     /* Suppose that A, B and C are listed in 'cluster.members', and D was added later. A, B and C lose their disks. They
      * would create a new, empty cluster, although D still has data. They learn of D only when D connects.
      *
-     * So a blank node remembers an unknown caller, and then creates no cluster (bootstrap.c). D may also connect just
-     * after the new cluster was created. So a node that has started blank remembers such a caller during its first
-     * YOUNG_MS too. dispute_if_caller_is_foreign then makes this node refuse writes. */
+     * So a blank node remembers an unknown node that connects, and then creates no cluster (bootstrap.c). D may also
+     * connect just after the new cluster was created. So a node that has started blank remembers such a node during its
+     * first YOUNG_MS too. dispute_if_caller_is_foreign then makes this node refuse writes. */
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     bool is_or_was_just_blank = members_is_blank(node) || has_just_started_blank;
     if (is_or_was_just_blank && !table_knows_name(&membership->table, name)) {
@@ -318,7 +307,7 @@ void node_called(struct node *node, node_id from, const char *name, const struct
         growth->caller_identity = *identity;
     }
 
-    /* The caller has data, which may show that this node has the wrong data directory. */
+    /* That node has data, which may show that this node has the wrong data directory. */
     handle_node_with_data(node, from, name, identity, /* is_probed */ false);
     if (cluster_identity_is_relative(&membership->identity, identity))
         restored_called_by_relative(node, name);
@@ -330,12 +319,12 @@ static bool began_with_others(const struct node *node)
     return node->membership->first.rows_count > 1;
 }
 
-/* Handles the node with data that called while this node was blank, or just after (growth->caller_name), and then
+/* Handles the node with data that connected while this node was blank, or just after (growth->caller_name), and then
  * forgets it. Called once this node belongs to a cluster.
  *
- * If this node has created its cluster with other blank nodes, and the caller belongs to a different one, the blank
- * nodes may be members of the caller's cluster that have all lost their disks. So this begins a dispute, unless there
- * is one already. */
+ * If this node has created its cluster with other blank nodes, and that node belongs to a different one, the blank
+ * nodes may be members of that node's cluster that have all lost their disks. So this begins a dispute, unless there is
+ * one already. */
 static void dispute_if_caller_is_foreign(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
@@ -354,8 +343,8 @@ static void dispute_if_caller_is_foreign(struct node *node)
  * records the obstacle. The answer can also begin or end a dispute, or make this node give way to a relative. */
 static bool handle_probe_answer(struct node *node, const struct node_member *member, const struct node_found *found)
 {
-    /* The probed node belongs to a relative of this cluster, so it cannot be added. restored.c decides which of the
-     * two clusters continues. growth.obstacle is the reason that the operator sees. */
+    /* The probed node belongs to a relative of this cluster, so it cannot be added. restored.c decides which of the two
+     * clusters continues. */
     if (found->is_answered && cluster_identity_is_relative(&found->identity, node_identity(node))) {
         restored_found_relative(node, member, &found->identity, found->standing);
         (void)snprintf(node->membership->growth.obstacle, NODE_NOTICE_MAX_BYTES,
@@ -501,8 +490,8 @@ static bool detect_old_directory(struct node *node)
         if (!replica_is_halted(group))
             return false;
 
-        /* The replica is *halted*: damaged data keeps it from applying the rest of the log, so the wait would never
-         * end. Refuse requests, but do not store that result, because the rest may have a table with the member. */
+        /* The replica is halted, so the wait would never end. Refuse requests, but do not store that result, because
+         * the rest of the log may have a table with the member. */
         log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
                   "the member table lacks a node of this cluster, and this node refuses all requests; either the data "
                   "directory is an older copy, or a damaged row keeps slot 0 from applying a newer table; keep this "
@@ -542,8 +531,8 @@ static bool is_accepted_by_all(const struct node *node)
 /* Ends a dispute whose cause is gone. */
 static void end_obsolete_dispute(struct node *node)
 {
-    /* A dispute that only a call has begun ends when the calls stop. If a probe has begun it, its alarm is saved on
-     * disk, and alarm_end does nothing. */
+    /* A dispute that only inbound connections have begun ends when they stop. If a probe has begun it, its alarm is
+     * saved on disk, and alarm_end does nothing. */
     if (node->now_ms - node->membership->growth.other_cluster_met_ms >= CALL_VALID_MS)
         alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
     match_dispute_to_alarm(node);
@@ -558,7 +547,7 @@ static void end_obsolete_dispute(struct node *node)
 }
 
 /* Called at each tick of the wait after startup. Starts the first round, and ends the wait when that round is over and
- * unknown members have had time to call. The wait ends early if the table has other members and all of them have
+ * unknown members have had time to connect. The wait ends early if the table has other members and all of them have
  * accepted this node. */
 static void advance_startup_wait(struct node *node)
 {
@@ -576,13 +565,12 @@ void grow_tick(struct node *node)
     struct growth *growth = &node->membership->growth;
     end_obsolete_dispute(node);
 
-    /* growth->caller_name names a node with data that called this node around its first start (node_called). Its
-     * cluster can be compared only once this node has one too. */
+    /* The cluster of a node that connected around the first start (growth->caller_name) can be compared only once this
+     * node has one too. */
     if (growth->caller_name[0] != 0 && !members_is_blank(node))
         dispute_if_caller_is_foreign(node);
 
-    /* An unknown member suggests that this node runs on an old copy of its data directory. While seems_old_directory is
-     * set, rejection_update below makes the node refuse all requests. */
+    /* While seems_old_directory is set, rejection_update below makes the node refuse all requests. */
     if (growth->unknown_member.id != 0)
         growth->seems_old_directory = detect_old_directory(node);
     else

@@ -1,31 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares the nodes that should hold a slot with those that do. The member table lists the cluster's nodes, and says
- * which of them should hold each slot: the slot's *place*. The slot's Raft configuration says which nodes hold it now.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). A node *holds* it if the node has a
- *     replica.
- *   - learner: a replica that has no vote yet.
- *   - row: one member's item in the member table. It is *live* until the member is removed.
- *   - operation: a change of the members, such as adding a node. The table keeps the last one, also after it has
- *     ended.
- *   - replacement under one name: a node that has lost its disk returns as a new member with its old name. Both
- *     members are live until the slots have moved, and the old one can get them back until then (replace.c). */
+/* Compares a slot's replica set, which the member table assigns, with its Raft configuration. */
 #include <string.h>
 
 #include "node/calls/calls.h"
 #include "node/members/state.h"
 #include "wire/config.h"
 
-/* Returns the nodes to which the table assigns the slot, or an empty set if the table does not have the slot. */
+/* Returns the slot's replica set, or an empty set if the table does not have the slot. */
 static struct members_place place_of(const struct node *node, slot_id slot)
 {
     const struct members *table = &node->membership->table;
     return slot < table->places_count ? table->places[slot] : (struct members_place){0};
 }
 
-/* Whether `row` is the old or the new member of an unfinished replacement under one name, and `place` lists either
- * of the two. Only during such a replacement do several live members have the same name. */
+/* Whether `row` is the old or the new member of an unfinished replacement under one name, and `place` lists either of
+ * the two. Only during such a replacement do several live members have the same name (replace.c). */
 static bool place_lists_replacement(const struct members *table, const struct members_row *row,
                                     const struct members_place *place)
 {

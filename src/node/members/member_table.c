@@ -1,20 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Loads, stores and updates this node's copy of the member table, the list of the cluster's nodes. The table decides
- * which peers this node connects to, which slots it holds, and whether it belongs to the cluster at all.
+/* Loads, stores and updates this node's copy of the member table. The table decides which peers this node connects to,
+ * which slots it holds, and whether it belongs to the cluster at all.
  *
  * Revision 0 is the table with which the cluster began (bootstrap.c). Later revisions come from slot 0's state or from
  * another node (announce.c), and the newest revision wins. Each node stores its copy under a separate key, so that a
  * node without a replica of slot 0 still has it after a restart. The option 'cluster.members' only says which nodes a
- * blank node connects to, and overrides the addresses of members.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). Values of the whole node are stored in slot
- *     0.
- *   - row: one member's item in the table. It is *live* until the member is removed.
- *   - peer: what this node knows about a live member while it runs (node->peers). This node is among the peers.
- *   - blank: a node whose data directory belongs to no cluster yet.
- *   - incarnation: the random id of a data directory; 0: not known yet.
- *   - feature level: the version of the commands and formats that a build can read. */
+ * blank node connects to, and overrides the addresses of members. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -319,7 +310,7 @@ static void adapt_to_table(struct node *node)
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
     table_update_peers(node);
-    rejection_update(node); /* decides anew whether this node must refuse all requests */
+    rejection_update(node);
 
     /* Tell the network layer to connect to the live members, and to refuse all other nodes. */
     node->world.set_members(node->world.arg, table);

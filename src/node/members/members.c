@@ -1,14 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The entry points of src/node/members, which manages the nodes that belong to the cluster. This file creates and frees
- * the module's state, and runs its periodic work.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group).
- *   - member table: lists the nodes, and which of them should hold each slot. Each change raises its *revision*.
- *   - settled: a slot whose Raft configuration matches the member table.
- *   - operation: a change of the members, such as adding a node. It lasts until all slots are settled.
- *   - blank: a node whose data directory belongs to no cluster yet.
- *   - owed, overdue: work that is due, and how late it is. The metrics show this (health/overdue.h). */
+/* The entry points of src/node/members. This file creates and frees the module's state, and runs its periodic work. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -98,8 +89,7 @@ static void track_stuck_operation(struct node *node)
     bool is_stuck = is_moving && settled_count == membership->previous_settled_count;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
-    /* The metrics show "moving" as the cause of the delay. owed_set keeps the time of the first call with a cause, and
-     * forgets it when the cause is NULL. */
+    /* The metrics show "moving" as the cause of the delay. */
     owed_set(&membership->stuck_operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
     membership->previous_settled_count = settled_count;
 }
@@ -116,13 +106,11 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
         const struct slot_membership *slot = &membership->slots[i];
 
         /* A change of the members is stuck while no further slot becomes settled. stuck_operation says whether that is
-         * so, and since when. Report this delay for each slot that the change still waits for. *ret keeps only the
-         * longest delay of each kind (NODE_WORK_*). */
+         * so, and since when. Report this delay for each slot that the change still waits for. */
         if (slot->settled_revision != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->stuck_operation, node->now_ms);
 
-        /* Report by how much the erasure (purge) of a stale replica is late. The value is negative while there is still
-         * time. */
+        /* Report by how much the purge of a stale replica is late. The value is negative while there is still time. */
         bool is_stale = slot->stale.blocked_by != NULL; /* the cause of the delay, set by removal_each_second */
         if (is_stale) {
             int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;

@@ -38,8 +38,7 @@ void members_each_second(struct node *node);
 /* Adds to the metrics in *ret the work that is late: a stuck change of the members, and the removal of replicas. */
 void members_get_overdue(const struct node *node, struct node_metrics *ret);
 
-/* Whether this node is blank: its data directory belongs to no cluster yet. A blank node must not vote, store
- * entries or answer reads. */
+/* Whether this node is blank. A blank node must not vote, store entries or answer reads. */
 bool members_is_blank(const struct node *node);
 /* Sets *ret to the initial Raft configuration of a slot that this node starts for the first time. */
 void members_first_config(const struct node *node, slot_id slot, struct raft_config *ret);
@@ -56,7 +55,7 @@ struct node_readiness members_readiness(struct node *node);
 
 /* ---- events ---------------------------------------------------------------------------------- */
 /* Called when the connections to and from peer are both open. Forgets earlier refusals, and schedules sending the
- * member table. is_blank: the peer's data directory belongs to no cluster yet. */
+ * member table. */
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank);
 /* Called when a handshake has failed. is_by_peer is true if the peer refused this node, and false if this node
  * refused the peer. err is the reason, for example ERR_REMOVED, ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. */

@@ -1,18 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tracks *operations*: changes to the cluster that an operator requests, for example adding a node. An operation
- * changes the *member table*, which lists the nodes and says which of them store each slot. The operation is done when
- * all slots are *settled*: their Raft configurations match the table.
+/* Tracks operations, such as adding a node. An operation changes the member table, and is done when all slots are
+ * settled.
  *
  * The last operation is recorded in the table itself, so it survives restarts and changes of leader. Until the
  * operation ends, the table also keeps the values that were replaced, so that a cancel can restore them. For earlier
  * operations, the table keeps only their state and times.
  *
- * Terms:
- *   - row: one member's item in the member table.
- *   - place: the nodes to which the table assigns a slot, which is a shard of the data.
- *   - revision: the version of the table. An operation is identified by the revision that began it, and the API
- *     shows it as the job 'members-REVISION'.
- *   - `from` and `next`: the table before a change, and the table that is being built. */
+ * An operation is identified by the revision of the table that began it, and the API shows it as the job
+ * 'members-REVISION'. `from` is the table before a change, and `next` the table that is being built. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -40,7 +35,8 @@ static void record_rows(const struct members *from, struct members *next)
     }
 }
 
-/* Records in next->operation the old place of each slot that the operation moves, so that a cancel can restore it. */
+/* Records in next->operation the old replica set of each slot that the operation moves, so that a cancel can restore
+ * it. */
 static void record_moves(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;

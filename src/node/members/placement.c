@@ -9,22 +9,14 @@
  *      zones forbid that move, a chain of moves is used: each node in between gets one slot and gives one away.
  *
  * The result depends only on the member table, and on the nodes that the caller names as down. Avoiding a node that is
- * down comes before all other criteria, and such a node takes no part in step 4.
- *
- * Terms:
- *   - slot: a shard of the data. Its *place* is the set of nodes that hold its replicas.
- *   - holder: a node that may hold slots. Its *load* is the number of slots that it holds.
- *   - zone: a group of nodes that can fail together, such as a rack.
- *   - draining: a node that should give up its slots. A holder that is draining or down has a *handicap*.
- *   - burden: what speaks against a holder for one slot: first its handicap, then other replicas in its zone, then
- *     its load. */
+ * down comes before all other criteria, and such a node takes no part in step 4. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
 #include "node/members/placement.h"
 
-/* A node that can hold slots. */
+/* A node that may hold slots. */
 struct holder {
     node_id id;
     const char *zone;
@@ -78,7 +70,7 @@ static struct holder *find_holder(struct planner *planner, node_id id)
     return NULL;
 }
 
-/* Removes the node from the slot's place, and lowers its load if it is a holder. */
+/* Removes the node from the replica set, and lowers its load if it is a holder. */
 static void remove_from_place(struct planner *planner, struct members_place *place, node_id id)
 {
     assert(members_has(place, id));
@@ -105,15 +97,15 @@ static void insert_id(struct members_place *place, node_id id)
     place->ids[at] = id;
 }
 
-/* Adds a holder to the slot's place, and raises its load. */
+/* Adds a holder to the replica set, and raises its load. */
 static void add_to_place(struct planner *planner, struct members_place *place, node_id id)
 {
     insert_id(place, id);
     find_holder(planner, id)->load++;
 }
 
-/* Counts the replicas of a slot (`place`) in `zone`, without that on the node `not_counted`. Returns 0 for "", the zone
- * of nodes that have none. */
+/* Counts the replicas of a slot in `zone`, without that on the node `not_counted`. Returns 0 for "", the zone of nodes
+ * that have none. */
 static uint32_t count_in_zone(struct planner *planner, const struct members_place *place, const char *zone,
                               node_id not_counted)
 {
@@ -150,8 +142,8 @@ static bool is_lighter(struct burden a, struct burden b)
     return a.load < b.load;
 }
 
-/* Returns the best node to add to a slot's place: the holder outside it with the lightest burden. `replaced` is the
- * node that it would replace, or 0. Returns NULL if the place has all holders. */
+/* Returns the best node to add to a replica set: the holder outside it with the lightest burden. `replaced` is the node
+ * that it would replace, or 0. Returns NULL if the set has all holders. */
 static struct holder *find_best_to_add(struct planner *planner, const struct members_place *place, node_id replaced)
 {
     struct holder *best = NULL;
@@ -169,7 +161,7 @@ static struct holder *find_best_to_add(struct planner *planner, const struct mem
     return best;
 }
 
-/* Returns the best node to remove from a slot's place: the one with the heaviest burden. */
+/* Returns the best node to remove from a replica set: the one with the heaviest burden. */
 static struct holder *find_best_to_remove(struct planner *planner, const struct members_place *place)
 {
     struct holder *ret = NULL;
@@ -219,7 +211,8 @@ static void spread_zones(struct planner *planner, struct members_place *place)
     }
 }
 
-/* Returns the place of a slot that can move between the two nodes without worsening its spread over zones, or NULL. */
+/* Returns the replica set of a slot that can move between the two nodes without worsening its spread over zones, or
+ * NULL. */
 static struct members_place *find_movable_slot(struct planner *planner, const struct holder *from,
                                                const struct holder *to)
 {
@@ -372,7 +365,7 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
         return false;
     planner.replicas_wanted = MIN(planner.holders_count, table->replica_count);
 
-    /* A new table has no places yet. The spare element avoids an allocation of size 0. */
+    /* A new table has no replica sets yet. The spare element avoids an allocation of size 0. */
     if (table->places_count != slot_count) {
         free(table->places);
         table->places = alloc_zero((slot_count + 1) * sizeof(*table->places));

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computations on member tables: placing slots on nodes, encoding changes and plans, and recording operations. An
- * *operation* is one change of the members, such as adding a node, and lasts until its slots have moved. The functions
- * use no state of the node. Thread: any. */
+/* Computations on member tables: placing slots on nodes, encoding changes and plans, and recording operations. The
+ * functions use no state of the node. Thread: any. */
 #ifndef NODE_PLACEMENT_H
 #define NODE_PLACEMENT_H
 
@@ -30,8 +29,8 @@ bool placement_is_equal(const struct members_place *a, const struct members_plac
 /* ---- placement_codec.c: the bodies of membership calls --------------------------------------- */
 /* Decodes the output of node_member_encode. Returns false if the bytes are invalid. */
 bool placement_read_change(struct bytes bytes, struct node_member_change *ret);
-/* Progress of a membership change. A slot is settled when its Raft configuration matches the member table. `settled`
- * counts all settled slots, and moves_settled only those that the last operation moves. */
+/* Progress of a membership change. `settled` counts all settled slots, and moves_settled only those that the last
+ * operation moves. */
 struct placement_progress {
     uint32_t slots, settled, moves_settled;
     struct placement_down down;

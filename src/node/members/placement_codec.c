@@ -1,18 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes an operator's request to change the nodes of the cluster, and the answer to it, so that both can
- * be sent between nodes. The answer says which data must move, or how much has moved. Each ..._fields function both
- * writes and reads its value, see base/codec.h.
- *
- * Terms:
- *   - call: a request to the cluster, which may be sent on to another node.
- *   - member table (struct members): lists the nodes, one *row* each, and the *place* of each slot: the nodes that
- *     should hold that shard of the data.
- *   - placement (struct node_placement): the answer to the operator. It describes the change from the table `from`
- *     to the table `to`, or the progress of the last operation if both are the same table.
- *   - operation: a change of the members, such as adding a node. A *move* is a slot that it gives another place.
- *   - settled: a slot whose Raft configuration matches the member table.
- *
- * The last argument of codec_u8, codec_u32, codec_u64 and codec_count is the highest valid value. */
+ * be sent between nodes. The answer says which data must move, or how much has moved. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -82,7 +70,7 @@ static uint32_t count_slots(const struct members *table, node_id id)
     return ret;
 }
 
-/* Returns the nodes that the table assigns the slot to, or an empty set if the table does not have the slot yet. */
+/* Returns the slot's replica set, or an empty set if the table does not have the slot yet. */
 static const struct members_place *place_or_empty(const struct members *table, uint32_t slot)
 {
     static const struct members_place nowhere;

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Probes a node before it is added to the cluster: connects to its address and reads its identity. So the operator
- * learns at once of a wrong address, cluster or name, a data directory that is not empty, or a build that is too
- * old.
+/* Probes a node before it is added to the cluster. A *probe* connects to an address only to read the identity of the
+ * node there. So the operator learns at once of a wrong address, cluster or name, a data directory that is not empty,
+ * or a build that is too old.
  *
  * Nodes are also probed before they are added automatically: when a single node grows into a cluster (grow.c), and when
- * a node returns with an empty disk (replace.c). Each probe has a number, by which node_found finds out who sent it.
- *
- * A *call* (struct node_call) is here the operator's request to add the node; waiter_finish answers it. A *feature
- * level* is the version of the commands and formats that a build can read. */
+ * a node returns with an empty disk (replace.c). Each probe has a number, by which node_found finds out who sent it. */
 #include <string.h>
 
 #include "node/calls/calls.h"
@@ -91,7 +88,6 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     /* Wake the event loop, so that its next turn carries out any work that the code below queues. */
     node->world.wake(node->world.arg);
 
-    /* grow.c and replace.c each handle the answer, and return true, if they have sent the probe. */
     if (grow_handle_probe(node, number, found) || replace_handle_probe(node, number, found))
         return;
 
@@ -100,7 +96,6 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
 
-    /* The call no longer waits for its probe, so take it out of the list of pending calls. */
     list_remove(&call->priv.link);
     call->priv.is_probed = true;
     enum err err = probe_check(node, change.name, change.address, found, &why);
@@ -109,6 +104,6 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
         return;
     }
     /* Handle the request again from the start, because the member table may have changed during the probe. is_probed
-     * prevents a second probe. Slot 0 stores the member table. */
+     * prevents a second probe. */
     member_change(&node->groups[0], call);
 }

@@ -4,18 +4,9 @@
  * alike, such as an election, makes no node unready, because no other node would serve clients better. The decision
  * uses only this node's own state.
  *
- * The measure for a replica is its age: the time since it last had applied all committed entries. Unlike a number of
- * entries, the age does not grow with the load. It does grow while the replica has no leader, because this node
- * cannot tell whether the others have stopped or continue without it.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). This node *holds* it if both the Raft
- *     configuration and the member table give it a replica. While a slot moves, a replica can exist but not be held.
- *   - place: the nodes that the member table assigns to a slot. They may differ from its voters while the slot
- *     moves.
- *   - tick: the period of the Raft timers. The age of a replica is raft_status.stale_ticks.
- *   - amnesia: a replica has lost log entries that it had acknowledged.
- *   - install: the leader replaces the data of a replica by a copy of its own. */
+ * The measure for a replica is its age (raft_status.stale_ticks): the time since it last had applied all committed
+ * entries. Unlike a number of entries, the age does not grow with the load. It does grow while the replica has no
+ * leader, because this node cannot tell whether the others have stopped or continue without it. */
 #include <stdio.h>
 
 #include "node/members/state.h"
@@ -183,12 +174,11 @@ struct node_readiness members_readiness(struct node *node)
 {
     struct membership *membership = node->membership;
 
-    /* max_age_ticks is the highest acceptable age of a replica. A node that was up to date at the last tick gets the
-     * higher limit, STALE_TICKS, so that the result does not change back and forth. */
+    /* A node that was up to date at the last tick gets the higher limit, STALE_TICKS, so that the result does not
+     * change back and forth. */
     uint64_t max_age_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
 
-    /* is_joining stands for any node that is not a full member. That includes a superseded node: one that the cluster
-     * is replacing by a new member with the same name. */
+    /* is_joining stands for any node that is not a full member. That includes a superseded node. */
     struct node_readiness ret = {.is_joining = report_if_superseded(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         ret.slots_unled += may_have_missed_leader(&node->groups[slot]);

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Moves the replicas of slots between nodes, for example after a node has joined the cluster. The member table says
- * which nodes should hold each slot. The slot's leader changes the Raft configuration to match, one step at a time:
+/* Moves the replicas of slots between nodes, for example after a node has joined the cluster. The slot's leader changes
+ * the Raft configuration to match the member table, one step at a time:
  *
- *   1. It adds new nodes as learners. They count in no quorum and are brought up to date by log or
- *      install. From then on the slot keeps the records of deletes that they need.
+ *   1. It adds new nodes as learners. They are brought up to date by log or install. From then on the slot keeps the
+ *      records of deletes that they need.
  *   2. When all of them have caught up, the voters become those of the table; a change of several
  *      voters goes through a joint configuration. A majority of the new voters must be up and near
  *      the end of the log, so a slot never depends on incomplete replicas.
@@ -12,19 +12,13 @@
  * If the damaged voter is one of two, it becomes a learner during the repair, because it acknowledges no entries while
  * its rows are replaced.
  *
- * The next step follows from the table and the configuration alone, so a new leader continues where the last
- * one stopped. A node begins no move while it counts MOVES_MAX moves among the lower-numbered slots that it leads.
- * Higher-numbered slots are not counted, so more than MOVES_MAX slots can move at a time. A node that is draining
- * (being relieved of its leaderships) or leaving the cluster transfers its leaderships.
+ * The next step follows from the table and the configuration alone, so a new leader continues where the last one
+ * stopped. A node begins no move while it counts MOVES_MAX moves among the lower-numbered slots that it leads.
+ * Higher-numbered slots are not counted, so more than MOVES_MAX slots can move at a time. A node that is draining or
+ * leaving the cluster transfers its leaderships.
  *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). Its Raft *configuration* lists its voters,
- *     and its *learners*: replicas without a vote.
- *   - member table: says which nodes should be the slot's voters (its *place*).
- *   - move: a slot is moving while it has a learner that is up. The move begins when the learner is added.
- *   - complete: a replica that is up, and has stored and applied nearly the whole log.
- *   - install: the leader replaces the stored data (*rows*) of a replica by a copy of its own.
- *   - incarnation: the random id of a node's data directory. */
+ * A *move* begins when a learner is added, and counts while that learner is up. A replica is *complete* if it is up,
+ * and has stored and applied nearly the whole log. */
 #include <string.h>
 
 #include "node/members/state.h"
@@ -62,7 +56,7 @@ static bool is_complete(const struct group *group, const struct raft_status *sta
     if (id == status->self)
         return true;
 
-    /* The peer must answer, must not have lost log entries (amnesia), and must be receiving new entries normally. */
+    /* The peer must answer, must not have amnesia, and must be receiving new entries normally. */
     const struct raft_progress_status *peer = group_find_progress(status, id);
     if (peer == NULL || !peer->active || peer->amnesia || peer->state != RAFT_REPLICATE)
         return false;
@@ -132,8 +126,8 @@ static bool must_give_up_vote(const struct raft_status *status, node_id id)
 }
 
 /* Sets *ret to the configuration of step 1: the present voters stay (with one exception, below), and the other nodes of
- * the place become learners. A node that is down is not newly added. Returns how many of those other nodes, added or
- * not, are not ready to vote yet. */
+ * the replica set become learners. A node that is down is not newly added. Returns how many of those other nodes, added
+ * or not, are not ready to vote yet. */
 static uint32_t make_learner_config(const struct group *group, const struct raft_status *status,
                                     struct raft_config *ret)
 {
@@ -204,8 +198,8 @@ static bool plan_next_step(const struct group *group, const struct raft_status *
     if (!is_same_config(config, &target))
         return true;
 
-    /* Step 2: the nodes of the place become the voters. Wait until all new ones are ready to vote, and a majority of
-     * the place is complete. */
+    /* Step 2: the nodes of the replica set become the voters. Wait until all new ones are ready to vote, and a majority
+     * of them are complete. */
     uint32_t complete_count = 0;
     for (uint8_t i = 0; i < place->count; i++)
         complete_count += is_complete(group, status, place->ids[i]);
@@ -215,9 +209,9 @@ static bool plan_next_step(const struct group *group, const struct raft_status *
     return !is_same_config(config, &ret->config);
 }
 
-/* Whether this node leads the slot and can change its configuration now. Raft requires that the leader has committed
- * an entry of its own term (read_ready), and that no other change is under way. The member table must also have a
- * place for the slot. */
+/* Whether this node leads the slot and can change its configuration now. Raft requires that the leader has committed an
+ * entry of its own term (read_ready), and that no other change is under way. The member table must also have a replica
+ * set for the slot. */
 static bool may_change_config(const struct group *group, const struct raft_status *status)
 {
     bool is_established = status->role == RAFT_LEADER && status->read_ready && !status->transferring;
@@ -278,7 +272,6 @@ static void propose_next_config(struct group *group, const struct raft_status *s
                  group->slot, step.config.voters_count, step.config.learners_count,
                  group->node->membership->table.revision);
 
-        /* Have the event loop write and send the new log entry, and publish the group's state to other threads. */
         group_mark_dirty(group);
         group_mark_stats_stale(group);
     }
@@ -345,13 +338,13 @@ void reconfigure_each_second(struct node *node)
     uint32_t moves_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        record_applied_index(group); /* is_complete needs the applied indexes of the last seconds */
+        record_applied_index(group);
         if (group->role != RAFT_LEADER)
             continue;
 
         struct raft_status status;
         raft_status(group->raft, &status);
-        update_reliance(group, &status); /* records whether this node has the slot's only complete copy */
+        update_reliance(group, &status);
         if (!may_change_config(group, &status))
             continue;
 

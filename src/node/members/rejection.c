@@ -1,18 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides which nodes may take part in the cluster. This node *rejects* all requests if it was removed, or if its data
- * directory is not the one that the cluster knows. It also refuses the connections and the packets of any other node
- * that was removed or has the wrong directory.
+/* Decides which nodes may take part in the cluster. This node refuses all requests if it was removed, or if its data
+ * directory is not the one that the cluster knows. The error that it then returns is its *rejection* (node_rejection),
+ * and a *tombstone* stores a lasting one. It also refuses the connections and the packets of any other node that was
+ * removed or has the wrong directory.
  *
- * Terms:
- *   - rejection: the error with which this node refuses all requests; OK if there is none (node_rejection).
- *   - tombstone: the stored record of a lasting rejection.
- *   - member table: lists the nodes of the cluster, one *row* each. The Raft group of slot 0 (node->groups[0])
- *     stores it.
- *   - incarnation: the random id of a data directory. The table records it once the member has connected; 0: not
- *     yet.
- *   - blank: a node whose data directory belongs to no cluster yet.
- *   - new directory: the cluster knows the node with another data directory, as after the loss of a disk.
- *   - old directory: the data directory is an older copy of the right one. */
+ * A directory is *new* if the cluster knows the node with another one, as after the loss of a disk. It is *old* if it
+ * is an older copy of the right one. */
 #include <stdio.h>
 #include <string.h>
 
@@ -166,7 +159,7 @@ void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
         notes->refuses_our_directory = false;
         rejection_update(node);
     }
-    announce_peer_up(node, peer); /* schedules sending the member table to the peer */
+    announce_peer_up(node, peer);
 }
 
 void members_set_notice(struct node *node, const char *text)
@@ -187,7 +180,6 @@ enum err rejection_boot(struct node *node)
     enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_TOMBSTONE,
                                         &tombstone_memory, &tombstone);
 
-    /* Most nodes have no tombstone (ERR_NOT_FOUND). If there is one, it says either "old directory" or "removed". */
     if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
         set_old_directory(node, "known from an earlier start");
     else if (err == OK && tombstone.len > 0)

@@ -16,17 +16,7 @@
  * of a batch before its log. If a crash in between leaves log entries behind, the removal is repeated.
  *
  * The Raft core is then recreated from the store, as after a restart. It counts as installing: it does not campaign,
- * acknowledge or serve. If the slot returns, the replica receives a full install like a new node.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). The *core* (group->raft) is its Raft
- *     algorithm.
- *   - member table: says which nodes should hold each slot (its *place*).
- *   - settled: a slot whose Raft configuration matches the member table.
- *   - install: the leader replaces the data of a replica by a copy of its own. The *install marker* is a stored
- *     value that says that the slot's data on this node is incomplete.
- *   - call: an asynchronous request (struct node_call). waiter_open registers it, forward_call sends it to another
- *     node, and waiter_finish ends it, which runs its on_done. */
+ * acknowledge or serve. If the slot returns, the replica receives a full install like a new node. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -123,8 +113,7 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
     if (ret_leader_commit->index < status.commit)
         return false;
 
-    /* The leader's committed entry must be at least as recent as the end of this replica's log. Compare them as in a
-     * Raft election: the term first, then the index. */
+    /* The leader's committed entry must be at least as recent as the end of this replica's log. */
     if (ret_leader_commit->term != status.last.term)
         return ret_leader_commit->term > status.last.term;
     return ret_leader_commit->index >= status.last.index;
@@ -161,8 +150,8 @@ static void handle_answer(struct group *group, const struct node_call *call)
     }
 }
 
-/* ask_leader has asked the slot's leader whether this replica may be removed. This callback runs when the answer has
- * arrived or the call has failed. It acts on the result, and frees the question. */
+/* Called when the leader has answered ask_leader, or the call has failed. It acts on the result, and frees the
+ * question. */
 static void on_question_done(struct node_call *call, void *arg)
 {
     struct question *question = arg;
@@ -218,7 +207,7 @@ void replica_answer_has_left(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* Only the leader can answer. On any other node, route_to_leader takes over the call and returns true. */
+    /* Only the leader can answer. */
     if (route_to_leader(group, call))
         return;
 
@@ -276,8 +265,7 @@ static bool is_idle(const struct group *group)
     bool has_dropped_entries = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
     bool is_applying = !has_dropped_entries && group->applying != group->applied;
 
-    /* This node must neither receive nor send an install. sender_pinned_index is the log index that outgoing installs
-     * still need, or UINT64_MAX if they need none. */
+    /* This node must neither receive nor send an install. */
     bool has_install = !receiver_is_idle(group) || sender_pinned_index(group) != UINT64_MAX;
     return is_log_idle && !is_applying && !has_install;
 }
@@ -304,8 +292,8 @@ static void on_removed(struct group *group, enum err err, const char *text)
     group_mark_stats_stale(group);
 }
 
-/* Adds to batch the replacement of the replica's log by an empty one, and a matching *hard state*: Raft's term, vote
- * and commit index. `status` describes the replica before its removal.
+/* Adds to batch the replacement of the replica's log by an empty one, and a matching hard state. `status` describes the
+ * replica before its removal.
  *
  * A node votes only for a candidate whose log is at least as recent as its own. With a log that ends at 0, it would
  * vote for any. So the empty log begins at the leader's commit position, which is at least as recent as the old log. */
@@ -355,7 +343,6 @@ static void remove_replica(struct group *group)
     store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
 
-    /* Deleted data stays in RocksDB's files until they are rewritten (purged), so schedule that. */
     purge_on_replica_dropped(group);
 
     /* Delete the slot's data and store the install marker. An install begins with the same two steps, so the
@@ -407,14 +394,13 @@ void removal_each_second(struct node *node)
             continue;
         }
 
-        /* The removal is due when the leader has confirmed it twice. */
         if (slot->removal == REMOVAL_DUE && may_remove && is_idle(group)) {
             remove_replica(group);
             may_remove = false;
             continue;
         }
 
-        /* Until then, keep asking the leader. */
+        /* Until the removal is due, keep asking the leader. */
         bool is_time_to_ask = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_EVERY_MS;
         bool may_ask = !slot->is_asking && node->membership->open_questions_count < OPEN_QUESTIONS_MAX;
         if (slot->removal != REMOVAL_DUE && is_time_to_ask && may_ask)

@@ -1,23 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Automatically replaces a node that has lost its disk. The node returns blank under its old name, and the other
- * nodes refuse it, because they know that name with another data directory. The leader of slot 0 then probes the
- * member's address. If it finds the blank node there, it does what 'lethectl node replace' does: it adds a member
- * with the same name and a new id, which takes over the old member's slots. So the node never votes under an id
+/* Automatically replaces a node that has lost its disk. The node returns blank under its old name, and the other nodes
+ * refuse it, because they know that name with another data directory. The leader of slot 0 then probes the member's
+ * address. If it finds the blank node there, it does what 'lethectl node replace' does: it adds a member with the same
+ * name and a new id, the *successor*, which takes over the old member's slots. So the node never votes under an id
  * whose log and votes it has lost.
  *
  * If the node comes back with its old data before the old member is removed, and the new member is down, the
- * replacement is reversed. That is always safe, because the old member has lost no data.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group. Slot 0 stores the *member table*, which has a *row* for
- *     each member.
- *   - blank: a node whose data directory belongs to no cluster yet.
- *   - incarnation: the random id of a data directory; 0: not recorded yet.
- *   - probe: a connection made only to ask which node listens at an address. The *suspect* is the member that is
- *     probed.
- *   - successor: the new member with the same name. The old member is *leaving* until its slots have moved.
- *   - operation: a change of the members. The table keeps the last one and a few earlier ones. An operation ends
- *     when all slots are *settled*: their Raft configurations match the table. */
+ * replacement is reversed. That is always safe, because the old member has lost no data. */
 #include <stdio.h>
 #include <string.h>
 
@@ -136,8 +125,7 @@ static enum err plan_replacement(const struct node *node, const struct members_r
                        (unsigned)row->id, row->name, node_address_of(node, row));
     }
 
-    /* Each replacement uses up a row of the table for ever. A node that keeps losing its disk must not fill the
-     * table. */
+    /* A node that keeps losing its disk must not fill the table. */
     if (count_recent_replacements(node, row->name) >= PER_HOUR_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
     if (table->rows_count >= ROWS_MAX)
@@ -287,7 +275,6 @@ void replace_each_second(struct node *node)
 {
     struct membership *membership = node->membership;
 
-    /* Continue only on the leader of slot 0, and only if it can propose a new member table now. */
     if (change_must_wait(node))
         return;
 

@@ -26,18 +26,14 @@
  * standing of the node there. It stores that, keeps all its data, and raises the alarm cluster_replaced. It serves
  * again only when an operator clears the alarm, which is refused while the other cluster serves.
  *
- * Anyone can connect to a node, so a relative that only calls stops nothing but an unused node. For the same reason a
- * restore on a spare machine is harmless: no member has its address.
+ * Anyone can connect to a node, so an inbound connection of a relative stops nothing but an unused node. For the same
+ * reason a restore on a spare machine is harmless: no member has its address.
  *
  * A node that continues to serve names the nodes of the other cluster in the alarm old_nodes.
  *
- * Terms:
- *   - stop: a node refuses all requests, but its process keeps running. To *exit* is to end the process (node_fail).
- *   - standing: what a node says about itself in a handshake: its stage (unused, stopped, alone or established), and
- *     whether it is living.
- *   - call: to connect to this node. A caller can claim to be anyone.
- *   - mark: a value in slot 0 of the store that keeps one of these states across restarts. Writing BYTES_NONE
- *     removes it. disk_batch and disk_want_sync make the disk thread write it soon. */
+ * A node that *stops* refuses all requests, but its process keeps running; one that exits ends it. A node's *standing*
+ * is its stage, and whether it is living. A *mark* is a value in slot 0 that keeps one of these states across
+ * restarts. */
 #include <stdio.h>
 #include <string.h>
 
@@ -108,8 +104,8 @@ struct cluster_standing node_standing(const struct node *node)
 
 /* Whether this node serves with a majority, which makes it living. Three things must hold: this node does not refuse
  * all requests, a majority of the members is connected, and some slot has a leader. Connections alone prove nothing,
- * because stopped nodes stay connected. Nor does a leader: only the replicas of one slot (shard) elect it, and they may
- * be a minority of a large cluster. */
+ * because stopped nodes stay connected. Nor does a leader: only the replicas of one slot elect it, and they may be a
+ * minority of a large cluster. */
 static bool serves_with_majority(const struct node *node)
 {
     uint32_t up = 0; /* the peers include this node */
@@ -163,7 +159,7 @@ static void end_turned_away(struct node *node)
     disk_want_sync(node);
 }
 
-/* Records that a client has asked this node to write, so that a restored node is no longer unused. */
+/* A restored node is no longer unused once a client has asked it to write. */
 void members_note_write(struct node *node)
 {
     /* The mark changes on disk together with the log entry of the write, and so before the client gets a reply. */
@@ -224,7 +220,7 @@ static void stop_serving(struct node *node, const char *address)
 {
     char text[NODE_ALARM_DETAIL_BYTES];
     node->membership->restored.is_stopped = true;
-    rejection_update(node);                /* recomputes whether the node refuses all requests */
+    rejection_update(node);
     alarm_end(node, NODE_ALARM_OLD_NODES); /* these two alarms give advice for a node that serves */
     alarm_end(node, NODE_ALARM_MISSING_NODES);
 
@@ -275,7 +271,7 @@ static void resume_if_alarm_cleared(struct node *node)
     /* Remove the mark that would stop the node again after a restart. */
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
-    rejection_update(node); /* recomputes whether the node refuses all requests */
+    rejection_update(node);
 
     log_warn("node", "an operator has chosen this cluster over the other one, serving again", "identity=%s",
              LOG_QUOTED(cluster_identity_text(node_identity(node)).text));
@@ -317,9 +313,8 @@ void restored_found_relative(struct node *node, const struct node_member *member
     if (!must_stop_for(node, identity, standing))
         return;
 
-    /* The relative is a *rival*: a cluster for which this node must stop. While is_rival_serving is set, an operator
-     * cannot end the stop, because both clusters would then serve. restored_tick clears the flag GONE_MS after
-     * rival_met_ms. */
+    /* The relative is a rival: this node must stop for it. While is_rival_serving is set, an operator cannot end the
+     * stop, because both clusters would then serve. restored_tick clears the flag GONE_MS after rival_met_ms. */
     restored->rival_met_ms = node->now_ms;
     atomic_store(&node->is_rival_serving, true);
     if (restored->is_stopped)
@@ -447,7 +442,6 @@ void restored_tick(struct node *node)
         end_turned_away(node);
     }
 
-    /* Track for how long this node has been serving with a majority, which decides whether it is living. */
     extend_service_period(node);
 
     /* is_rival_serving keeps an operator from ending this node's stop while the other cluster serves. Clear it when

@@ -1,15 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private state and functions of src/node/members. members.h has the overview. Terms used in this directory:
- *
- *   - blank: a node whose data directory belongs to no cluster yet
- *   - incarnation: the number that identifies a data directory
- *   - place: the nodes to which the member table assigns a slot
- *   - settled: a slot whose Raft configuration matches the member table
- *   - row: one member's item in the member table (struct members_row), not a row of RocksDB
- *   - operation: one change of the members, such as adding a node. It lasts until its slots have moved
- *   - announcement: a call that sends the member table and the slots' leaders to a node
- *   - relative: a cluster that a restore has made from this one, or the reverse (restored.c)
- *   - probe: a connection to an address, made only to ask which node listens there
+/* Private state and functions of src/node/members. members.h has the overview. A *row* is here one member's item in the
+ * member table (struct members_row), not a row of RocksDB.
  *
  * Thread: loop. */
 #ifndef NODE_MEMBERS_STATE_H
@@ -64,7 +55,7 @@ struct peer_notes {
     uint64_t transfer_backoff_ms; /* delay from then to the next transfer; 0 again once one succeeds */
 };
 
-/* An invitation: the identity and tables that a cluster has sent to this blank node. */
+/* The identity and tables that a cluster has sent to this blank node. */
 struct offer {
     struct cluster_identity identity; /* none: there is no offer */
     node_id id;                       /* this node's id in that cluster */
@@ -83,11 +74,11 @@ struct growth {
     bool is_adding;                /* a call that adds a node is open */
     bool is_startup_wait_over;     /* until then, the node refuses requests with ERR_STARTING */
     char disputed_name[NAME_SIZE]; /* name of a node found with another cluster's data; "": none */
-    uint64_t other_cluster_met_ms; /* when a node with another cluster's data was last found, or has last called */
+    uint64_t other_cluster_met_ms; /* when a node with another cluster's data was last probed, or connected here */
     /* A node with data of this cluster that the member table lacks. */
     struct unknown_member {
         node_id id;     /* 0: none */
-        bool is_probed; /* it has answered at an address of 'cluster.members'; otherwise it has only called */
+        bool is_probed; /* it has answered at an address of 'cluster.members'; otherwise it has only connected here */
         uint64_t met_ms;
     } unknown_member;
     bool seems_old_directory; /* slot 0 has applied its log or is halted, and the table lacks unknown_member */
@@ -222,8 +213,7 @@ void announce_peer_up(struct node *node, const struct peer *peer);
 node_id announce_find_leader(const struct node *node, slot_id slot);
 /* Counts the settled slots. Valid on slot 0's leader. */
 uint32_t announce_count_settled(const struct node *node);
-/* A change of the members, such as adding a node, moves slots between nodes. Returns how many moves of the latest
- * change are complete (settled). Valid only on the leader of slot 0. */
+/* Returns how many moves of the last operation are settled. Valid only on the leader of slot 0. */
 uint32_t announce_count_settled_moves(const struct node *node);
 
 /* ---- change.c -------------------------------------------------------------------------------- */
