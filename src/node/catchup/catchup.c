@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state for catch-ups, and passes events to sender.c and receiver.c. In a *catch-up*, also called an
- * *install*, the leader of a slot (a shard) copies its data to a replica that is too far behind for the Raft log.
- * The data travels in *chunks*. catchup.h has the overview. */
+/* Creates the state for catch-ups, and passes events to sender.c and receiver.c. catchup.h has the overview. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

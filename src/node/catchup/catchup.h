@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Brings a replica up to date when the leader's log no longer has the entries that it needs. The leader
- * (sender.c) sends rows of its store in chunks: a delta of what has changed, or the full state. The replica
- * (receiver.c) replaces its rows by them. This is called an install or a catch-up. A *session* is the leader's state
- * for one install. The leader first *offers* the install to the replica, in a Raft packet. The install's *target* is
- * the log position of the sent rows. Thread: loop, unless a comment says otherwise. */
+/* Brings a replica up to date when the leader's log no longer has the entries that it needs. The leader (sender.c)
+ * sends rows of its store in chunks: a delta of what has changed, or the full state. The replica (receiver.c) replaces
+ * its rows by them. This is called an install or a catch-up. A *session* is the leader's state for one install. The
+ * leader first offers the install to the replica, in a Raft packet. The install's *target* is the log position of the
+ * sent rows. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CATCHUP_H
 #define NODE_CATCHUP_H
 

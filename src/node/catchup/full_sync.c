@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Handles an operator's request to replace the replica of a slot (a shard) on one node by a full copy of the
- * leader's data. The request is a *call*, which waiter_finish answers. The slot's leader carries it out. */
+/* Handles an operator's request to replace the replica of a slot on one node by a full copy of the leader's data. The
+ * slot's leader carries it out. */
 #include "base/origin.h"
 #include "node/calls/calls.h"
 #include "node/catchup/state.h"
@@ -10,7 +10,6 @@ void full_sync_call(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* route_to_leader takes over the call unless this node leads the slot. */
     if (route_to_leader(group, call))
         return;
     if (call->full_sync.node == node->options.id) {

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Receives a copy of a slot's data from the leader (sender.c), and replaces this replica's data with it. This is
- * called an *install*. A replica needs an install if its data is wrong, or if it cannot catch up from the Raft log.
- * The phases are:
+/* Receives a copy of a slot's data from the leader (sender.c), and replaces this replica's data with it. The phases
+ * are:
  *
  *   begin    The Raft core has accepted the leader's offer of an install. The slot's pending calls are ended, and
  *            entries that wait to be applied are dropped. The next batch writes the install marker; for a full install
  *            it also removes all state of the slot.
  *   chunks   When the marker is durable, the replica fetches chunk after chunk. The disk thread writes each chunk in
- *            one batch, together with the cursor (how far the copy has come), and the digest and counts so far.
- *   finish   After the last chunk, the disk thread compares the target (the log position of the sent rows), the counts
+ *            one batch, together with the cursor, and the digest and counts so far.
+ *   finish   After the last chunk, the disk thread compares the target, the counts
  *            and the digest with the sender's. If they differ, the install fails, and the leader offers a full one.
  *            Otherwise the core's log continues after the target. The last rows, this new start of the log and the
  *            configuration form the final batch, which is written before any later write of the core.
@@ -17,20 +16,9 @@
  * one. After a restart, the install in the marker continues from the stored cursor if the sender still offers that
  * session; otherwise another install begins. The replica is unusable until an install has succeeded.
  *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). The *core* (group->raft) is its Raft
- *     algorithm.
- *   - row: a key and its value in the store. A *batch* is a set of changes that is written at once.
- *   - full install, delta: the leader sends all rows of the slot, or only those that have changed.
- *   - chunk: one message of an install. Chunks of rows are numbered. The node's log calls an install a *catch-up*.
- *   - session: the id of one install.
- *   - install marker: a stored value that says that an install has begun and not ended.
- *   - digest: a hash of all rows of the slot.
- *   - sink: the object that writes the received rows to the store (msg/install.h). Only the disk thread uses it. The
- *     event loop queues an *op* (struct sink_op) for each step, in the next *disk job*, and gets the result later.
- *   - credits: how many chunks the sender may send without waiting for another request (FETCH). Only one slot at a
- *     time gets *extra credits*, that is more than one. It releases them when it stops fetching.
- *   - quarantine: the state of a replica whose rows were found to be wrong. It serves no reads until a full install. */
+ * The *sink* (msg/install.h) writes the received rows to the store, and only the disk thread uses it. The loop queues
+ * an op (struct sink_op) for each step in the next disk batch, and gets the result later. *Credits* are the number of
+ * chunks that the sender may send without waiting for another FETCH. Only one slot at a time gets more than one. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -58,7 +46,7 @@ static const char *mode_name(const struct raft_install *install)
 
 enum sink_kind { SINK_BEGIN, SINK_RESUME, SINK_ROWS, SINK_FINISH, SINK_REMOVE };
 
-/* A chunk of a delta is merged with rows that are already stored. This job, on a read thread, loads some of those
+/* A chunk of a delta is merged with rows that are already stored. This task, on a read thread, loads some of those
  * rows into the cache: they are split into `shares` parts, and it reads part number `share`. */
 struct chunk_prefetch {
     struct node_background_job job;
@@ -68,8 +56,8 @@ struct chunk_prefetch {
     uint32_t share, shares;
 };
 
-/* A task for the disk thread on a slot's sink, the object that writes the rows of an install. BEGIN, ROWS and so on
- * beside a field mean that the field is used only if `kind` is SINK_BEGIN, SINK_ROWS and so on. */
+/* A task for the disk thread on a slot's sink. BEGIN, ROWS and so on beside a field mean that the field is used only if
+ * `kind` is SINK_BEGIN, SINK_ROWS and so on. */
 struct sink_op {
     struct disk_task task;
     struct group *group;
@@ -94,7 +82,7 @@ struct sink_op {
 
 static void sink_op_free(struct sink_op *op)
 {
-    /* Background jobs may still be loading rows into the cache for this op (prefetch_for_delta). Detach them, so that
+    /* Background tasks may still be loading rows into the cache for this op (prefetch_for_delta). Detach them, so that
      * they do not touch the freed op when they end. */
     LIST_EACH (item, &op->prefetches) {
         list_remove(item);
@@ -220,8 +208,8 @@ static void sink_op_discard(struct disk_task *task)
     sink_op_free(CONTAINER_OF(task, struct sink_op, task));
 }
 
-/* Creates an op, and adds it to the next disk job. The disk thread gets that job only later, so the caller can still
- * set the fields that this kind of op needs. sink_op_done or sink_op_discard frees the op. */
+/* Creates an op, and adds it to the next disk batch. The disk thread gets it only later, so the caller can still set
+ * the fields that this kind of op needs. sink_op_done or sink_op_discard frees the op. */
 static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
 {
     assert(group->state == (kind == SINK_REMOVE ? REPLICA_REMOVING : REPLICA_INSTALLING));
@@ -235,8 +223,8 @@ static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
         .sink_ptr = &catchup_of(group)->sink};
     list_init(&op->prefetches);
 
-    /* A disk job has several parts. SINK_BEGIN and SINK_REMOVE add their changes to the batch that all slots share, so
-     * they run in the part that writes it (NODE_DISK_WRITE). The other kinds do not need that batch. */
+    /* SINK_BEGIN and SINK_REMOVE add their changes to the write batch that all slots share, so they run in the part
+     * that writes it (NODE_DISK_WRITE). The other kinds do not need that batch. */
     bool uses_job_batch = kind == SINK_BEGIN || kind == SINK_REMOVE;
     disk_add_task(group->node, uses_job_batch ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
     catchup_of(group)->receiver.pending_ops++;
@@ -286,7 +274,7 @@ static void keep_session_alive(struct group *group)
     if (node->now_ms - receiver->last_fetch_ms < NODE_CATCHUP_IDLE_MS / 3)
         return;
 
-    /* The session holds a snapshot, which blocks the sender's purges. A disk job that hangs stops this node, but a
+    /* The session holds a snapshot, which blocks the sender's purges. A disk batch that hangs stops this node, but a
      * prefetch can hang for ever. */
     if (node->disk->is_read_hanging)
         return;
@@ -448,12 +436,12 @@ static void prefetch_run(struct node_background_job *job)
         msg_sink_read_ahead(job->node->msg, &chunk.rows, prefetch->share, prefetch->shares);
 }
 
-/* Called on the event loop when one job of prefetch_for_delta has ended, or is dropped. Frees the job. */
+/* Called on the event loop when one task of prefetch_for_delta has ended, or is dropped. Frees the task. */
 static void prefetch_done(struct node_background_job *job)
 {
     struct chunk_prefetch *prefetch = CONTAINER_OF(job, struct chunk_prefetch, job);
 
-    /* The op is held back from the disk thread until the last of its jobs has ended. */
+    /* The op is held back from the disk thread until the last of its tasks has ended. */
     list_remove(&prefetch->link);
     if (prefetch->op != NULL)
         prefetch->op->task.is_held = !list_is_empty(&prefetch->op->prefetches);
@@ -462,8 +450,8 @@ static void prefetch_done(struct node_background_job *job)
 }
 
 /* To write a chunk of a delta, the disk thread must read the old version of nearly every row, and it must not wait for
- * those reads. So background jobs first load the old rows into the cache, each job one share of the chunk. The op is
- * held back from the disk thread until the last job has ended (prefetch_done). */
+ * those reads. So background tasks first load the old rows into the cache, each task one share of the chunk. The op is
+ * held back from the disk thread until the last task has ended (prefetch_done). */
 static void prefetch_for_delta(struct sink_op *op, uint32_t rows_count)
 {
     uint32_t shares = MIN(rows_count, (uint32_t)NODE_CHUNK_SHARES);
@@ -709,9 +697,9 @@ static void sink_op_done(struct disk_task *task)
 
 /* ---- the end of an install ------------------------------------------------------------------- */
 
-/* An install brings the Raft configuration (the slot's members) that is in effect at its target. Adds this
- * configuration to `batch`, and removes the stored ones that it replaces. keeps_log says that the log entries after the
- * target stay, and so the configurations after the target stay too.
+/* An install brings the Raft configuration that is in effect at its target. Adds this configuration to `batch`, and
+ * removes the stored ones that it replaces. keeps_log says that the log entries after the target stay, and so the
+ * configurations after the target stay too.
  *
  * Each configuration is stored under its log index. group->config_rows lists these indexes in ascending order. */
 static void receiver_put_configs(struct group *group, struct store_batch *batch, bool keeps_log)
@@ -758,7 +746,7 @@ static void receiver_reset_log(struct group *group, struct store_batch *batch)
         store_reset_log(batch, group->slot, target.index, target.term);
     receiver_put_configs(group, batch, keeps_log);
 
-    /* Do the same to the tail, which has the newest entries in memory. */
+    /* Do the same to the log tail. */
     if (keeps_log) {
         tail_evict(&group->tail, target.index);
     } else {
@@ -778,7 +766,7 @@ void receiver_queue_final_batch(struct group *group, const struct raft_update *u
     FAILPOINT("receiver.installed");
     assert(group->state == REPLICA_INSTALLING && update->install_in.session == receiver->install.session);
 
-    /* Add the new start of the log, and Raft's hard state (term, vote and commit index), to the final batch. */
+    /* Add the new start of the log, and Raft's hard state, to the final batch. */
     struct store_batch *final_batch = receiver->final_batch;
     receiver->final_batch = NULL;
     assert(final_batch != NULL);
@@ -792,8 +780,8 @@ void receiver_queue_final_batch(struct group *group, const struct raft_update *u
     store_put_hard_state(disk_batch(node), group->slot, &hard);
 
     /* The Raft core has already lifted any quarantine if this is a full install, but not if it is a delta. If there is
-     * no quarantine now, delete its stored mark (BYTES_NONE deletes). Again use both batches, because the shared one
-     * may hold an earlier write of the mark. */
+     * no quarantine now, delete its stored mark. Again use both batches, because the shared one may hold an earlier
+     * write of the mark. */
     if (!group_is_quarantined(group)) {
         store_put_slot_value(final_batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
         store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
@@ -810,7 +798,7 @@ void receiver_queue_final_batch(struct group *group, const struct raft_update *u
     receiver->has_marker = false;
     replica_enter(group, REPLICA_FINISHING);
     release_extra_credits(group);
-    notifications_installed(group); /* tells waiting readers that anything in the slot may have changed */
+    notifications_installed(group);
 }
 
 void receiver_on_final_batch_written(struct group *group)

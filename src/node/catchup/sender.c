@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends a leader's stored data to a replica (the peer) that has wrong data, or is too far behind to catch up from the
- * Raft log. This is called an install, or a catch-up. A session sends one slot to one peer.
+/* Sends installs. A session sends one slot to one peer. A session sends one slot to one peer.
  *
- * A session takes one snapshot of the store, at the applied index T. It sends a delta if the delete log reaches back
- * to the peer's applied index and the delta is less than half the size of the full state. Otherwise it sends the
- * full state. The log after T is kept, so that the peer can continue from there.
+ * A session takes one snapshot of the store, at the applied index T, its target. It sends a delta if the delete log
+ * reaches back to the peer's applied index and the delta is less than half the size of the full state. Otherwise it
+ * sends the full state. The log after T is kept, so that the peer can continue from there.
  *
  * The peer pulls the data: each FETCH names the next chunk that it wants, the cursor where that chunk begins, and
  * how many chunks may be in flight. A repeated FETCH means that the chunk was lost, so the session rewinds to that
@@ -15,19 +14,8 @@
  * index is at least T. It fails if the peer is silent for 10 s, after an hour, when the log grows to twice its size
  * limit, and on errors of the store. The peer then receives STOP, and the core tries again later.
  *
- * Terms:
- *   - install: the leader copies the stored data (*rows*) of a slot, which is a shard, to a replica that is too far
- *     behind for the Raft log. A *full* install sends all rows, and a *delta* only those that have changed.
- *   - core: the slot's Raft algorithm (group->raft). It reports the *need* for an install, and *offers* it to the
- *     peer.
- *   - target: the log position T of the sent rows.
- *   - source: the object that reads the rows from the snapshot (msg/install.h).
- *   - chunk: the rows that are sent in one piece. A *cursor* is a position between two chunks.
- *   - END: the message after the last chunk. It has what the peer needs to verify the rows.
- *   - delete log: the stored record of the slot's deletes. Its *floor* is the log index up to which records were
- *     removed.
- *   - ordered: a full install that is demanded whatever the peer's state, by sender_order_install or by the core.
- *   - job: work for a background thread. Its `run` function is called there, and then `done` on the event loop. */
+ * An install is *ordered* if it must be a full one whatever the peer's state, as sender_order_install or the core can
+ * demand. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -49,7 +37,7 @@ enum session_state {
     SESSION_OPENING, /* the background thread takes the snapshot */
     SESSION_OFFERED, /* the peer has fetched nothing yet */
     SESSION_STREAMING,
-    SESSION_ENDED /* to be freed when its background job is done */
+    SESSION_ENDED /* to be freed when its background task is done */
 };
 
 struct session {
@@ -68,7 +56,7 @@ struct session {
     struct msg_source *source; /* owned */
     struct msg_source_info info;
     struct msg_source_estimate estimate;
-    struct buf cursor;      /* where chunk next_chunk begins. The job only reads these two, so the loop may too */
+    struct buf cursor;      /* where chunk next_chunk begins. The task only reads these two, so the loop may too */
     struct buf next_cursor; /* where chunk next_chunk ends */
     struct buf frame;       /* the chunk, encoded */
     struct chunk_end end;   /* valid if has_read_all */
@@ -123,7 +111,7 @@ static void session_free(struct session *session)
     free(session);
 }
 
-/* Ends the session. If its background job is running, the job's done function frees it. */
+/* Ends the session. If its background task is running, the task's done function frees it. */
 static void session_close(struct session *session)
 {
     session->state = SESSION_ENDED;
@@ -284,12 +272,12 @@ static struct session *session_find(struct node *node, slot_id slot, node_id pee
     return NULL;
 }
 
-/* Called instead of the job's `done` function if the node stops first. */
+/* Called instead of the task's `done` function if the node stops first. */
 static void session_job_dropped(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
 
-    /* Only mark the job as ended. sender_free then frees the session. */
+    /* Only mark the task as ended. sender_free then frees the session. */
     session->is_job_running = false;
 }
 
@@ -313,7 +301,7 @@ static void choose_install_kind(struct session *session)
     }
 }
 
-/* The first job of a session: takes the snapshot, and chooses the kind of install. Leaves the result in
+/* The first task of a session: takes the snapshot, and chooses the kind of install. Leaves the result in
  * session->err. Thread: background */
 static void take_snapshot_run(struct node_background_job *job)
 {
@@ -401,7 +389,7 @@ static bool session_offer(struct session *session)
     return peer != NULL && peer->install_session == session->install.session;
 }
 
-/* If the session's job has met a damaged row, reports that, so that the slot's replicas are checked. Also raises an
+/* If the session's task has met a damaged row, reports that, so that the slot's replicas are checked. Also raises an
  * alarm if no other node has a copy of the slot. */
 static void session_report_if_corrupt(struct session *session)
 {
@@ -444,8 +432,7 @@ static void take_snapshot_done(struct node_background_job *job)
         return;
     }
 
-    /* The leader regularly compares the replicas' data (checks/digest.c). on_offer keeps the peer out of the
-     * current comparison, because its rows are about to be replaced. */
+    /* on_offer keeps the peer out of the current comparison of digests, because its rows are about to be replaced. */
     session->state = SESSION_OFFERED;
     node->catchup->on_offer(group, session->peer);
     session->heard_ms = node->now_ms; /* starts the timeout for the first FETCH */
@@ -551,7 +538,7 @@ void sender_start_or_queue(struct group *group, const struct raft_need *need)
         return;
     }
 
-    /* Open a session; its zeroed state is SESSION_OPENING. A background job takes the snapshot, and take_snapshot_done
+    /* Open a session; its zeroed state is SESSION_OPENING. A background task takes the snapshot, and take_snapshot_done
      * then offers the install. */
     struct session *session = alloc_zero(sizeof(*session));
     session->group = group;
@@ -620,7 +607,7 @@ static void read_chunk_done(struct node_background_job *job)
     assert(session->is_job_running);
     session->is_job_running = false;
 
-    /* The session was closed while the job ran, and could not be freed then. */
+    /* The session was closed while the task ran, and could not be freed then. */
     if (session->state == SESSION_ENDED) {
         session_free(session);
         return;
@@ -630,7 +617,7 @@ static void read_chunk_done(struct node_background_job *job)
         return; /* sender_free frees the session when the node stops */
     }
 
-    /* While the job ran, the peer has asked to continue at another position. So the result of the job is not needed,
+    /* While the task ran, the peer has asked to continue at another position. So the result of the task is not needed,
      * whether it is a chunk or an error. */
     if (session->must_seek) {
         start_next_chunk(session);
@@ -643,7 +630,6 @@ static void read_chunk_done(struct node_background_job *job)
         return;
     }
 
-    /* Send the chunk, and charge its size to the rate limit. */
     if (!send_body(node, session->peer, &session->frame))
         STAT_ADD(node, packets_dropped_total, 1); /* the peer fetches it again */
     node->catchup->tokens -= (int64_t)session->frame.len;
@@ -663,7 +649,7 @@ static void read_chunk_done(struct node_background_job *job)
     start_next_chunk(session); /* does nothing after the last chunk */
 }
 
-/* Starts the job that reads the next chunk for the peer. Does nothing while a job is running, if no chunk is left, or
+/* Starts the task that reads the next chunk for the peer. Does nothing while a task is running, if no chunk is left, or
  * if the peer or the rate limit allows no further chunk now. */
 static void start_next_chunk(struct session *session)
 {

@@ -70,8 +70,7 @@ static inline struct slot_catchup *catchup_of(const struct group *group)
     return &group->node->catchup->slots[group->slot];
 }
 
-/* Sends a chunk in an INSTALL frame, which may be lost. The receiver also uses this function, to request chunks
- * (FETCH). */
+/* Sends a chunk in an INSTALL frame, which may be lost. The receiver also uses this function, for a FETCH. */
 void catchup_send_chunk(struct node *node, node_id to, const struct chunk *chunk);
 
 /* Handles a FETCH, a peer's request for chunks. Answers with STOP if there is no such session. */
