@@ -11,19 +11,7 @@
  *      one of them match it. Every other replica is quarantined and gets a full install (digest.c). Learners do
  *      not count: they could not serve in place of the voters that would be quarantined.
  *
- * A member that could not answer is unchecked, with the reason. A slot with an unchecked member is not ok.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). A *row* is a key and its value in the
- *     store.
- *   - digest: a hash of all rows of the slot.
- *   - learner: a member of the slot that has no vote.
- *   - diverged, quarantined: the rows of a replica were found to be wrong. It serves no reads until a *full
- *     install*, in which the leader replaces them by a copy of its own.
- *   - amnesia: a replica has lost log entries that it had acknowledged.
- *   - call: an asynchronous request (struct node_call). waiter_finish answers it. The answers of the members are the
- *     items of a struct node_admin.
- *   - purge: the removal of deleted messages from the files on disk. It must wait until older snapshots are closed. */
+ * A member that could not answer is unchecked, with the reason. A slot with an unchecked member is not ok. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -103,7 +91,7 @@ static bool limit_rate(uint64_t bytes, void *arg)
     return !atomic_load(&check->must_end);
 }
 
-/* The background job of a check: reads all rows of the snapshot, and computes their digest. Leaves the result in
+/* The background task of a check: reads all rows of the snapshot, and computes their digest. Leaves the result in
  * check->found and check->err. */
 static void read_rows_run(struct node_background_job *job)
 {
@@ -128,7 +116,7 @@ static void read_rows_run(struct node_background_job *job)
                                      &check->why);
 }
 
-/* Called instead of read_rows_done if the node stops first. Marks the job as ended, so that the check can be freed. */
+/* Called instead of read_rows_done if the node stops first. Marks the task as ended, so that the check can be freed. */
 static void read_rows_dropped(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
@@ -197,7 +185,7 @@ static void read_rows_done(struct node_background_job *job)
     }
 
     /* The check has a result if it has read all rows, or has met a damaged one (ERR_CORRUPT). Any other error says
-     * nothing about the rows. `fault` describes what is wrong, and is NULL if the rows are intact. */
+     * nothing about the rows. */
     const char *fault = find_fault(check);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
@@ -228,7 +216,7 @@ static void read_rows_done(struct node_background_job *job)
     }
 }
 
-/* Starts the job that reads the snapshot, once both the snapshot and a call that waits for its digest are there. */
+/* Starts the task that reads the snapshot, once both the snapshot and a call that waits for its digest are there. */
 static void start_reading_if_wanted(struct replica_check *check)
 {
     if (check->is_reading || check->snapshot == NULL || !has_call_for_snapshot(check))
@@ -432,9 +420,8 @@ static void set_result(struct node_admin_item *item, enum node_checked checked, 
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason);
 }
 
-/* Decides on the leader which replicas have the right rows. The right digest is the one that a majority of the
- * voters report, if the rows of at least one of them match it. Stores it in *ret_right, or returns false if there is
- * none.
+/* Decides on the leader which replicas have the right rows. Stores the right digest in *ret_right, or returns false if
+ * there is none.
  *
  * The answer NODE_CHECKED_OK only means that a member's rows match that member's own stored digest. Unless this is
  * also the right digest, the answer is changed to NODE_DIVERGED or NODE_UNCHECKED. */
@@ -495,7 +482,6 @@ void check_slot(struct group *group, struct node_call *call)
         return;
     }
 
-    /* route_to_leader takes over the call unless this node leads the slot. */
     if (route_to_leader(group, call))
         return;
 

@@ -1,14 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state of the checks, runs their periodic work, and reports overdue repairs. checks.h has the overview.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). A *row* is a key and its value in the
- *     store.
- *   - check: all replicas of a slot read their rows back from disk, and compare a hash of them, the *digest*.
- *   - repair: the leader replaces the rows of a replica by a copy of its own. That is also called an *install*.
- *   - diverged: the rows of a replica were found to be wrong.
- *   - halted: a replica applies no entries, because one of them needs a damaged row.
- *   - amnesia: a replica has lost log entries that it had acknowledged. */
+/* Creates the state of the checks, runs their periodic work, and reports overdue repairs. checks.h has the overview. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

@@ -19,7 +19,7 @@ struct row_applied;
 struct store_snapshot;
 
 struct checks *checks_new(uint32_t slots);
-void checks_free(struct node *node); /* no node_call or background job may be pending */
+void checks_free(struct node *node); /* no node_call or background task may be pending */
 /* Runs the work that is due once a second. */
 void checks_each_second(struct node *node);
 /* Adds to the metrics in *ret how long replicas have waited for a repair. */

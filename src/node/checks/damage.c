@@ -16,17 +16,7 @@
  *
  * If an SST file of RocksDB is damaged (watch_sst_files), no install can repair it. So the node starts no checks, and
  * raises an alarm that asks the operator to replace the node. Until then the node votes and applies entries as before,
- * but leaves leading and reading to the others.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). A *row* is a key and its value in the
- *     store.
- *   - check: all replicas of a slot read their rows back from disk, and compare a hash of them (check_slot.c).
- *   - full install: the leader replaces the rows of a replica by a copy of its own.
- *   - quarantined, diverged: the rows of a replica are known to be wrong. It serves no reads until a full install.
- *   - halted: a replica applies no entries, because one of them needs a damaged row. A replica that is both halted
- *     and quarantined is in the state REPLICA_DAMAGED.
- *   - amnesia: a replica has lost log entries that it had acknowledged. It does not vote. */
+ * but leaves leading and reading to the others. */
 #include "node/calls/calls.h"
 #include "node/catchup/catchup.h"
 #include "node/checks/state.h"
@@ -134,7 +124,7 @@ static void watch_sst_files(struct node *node)
         return;
 
     atomic_store(&node->has_damaged_table, is_damaged);
-    disk_report(node); /* tells the Raft groups whether this node may still lead */
+    disk_report(node);
     if (is_damaged) {
         alarm_raise(node, NODE_ALARM_CORRUPT, ALARM_DAMAGED_TABLE);
         log_error("node", ALARM_DAMAGED_TABLE, "node=%" PRIu64, node->options.id);
@@ -149,9 +139,9 @@ static void scan_for_damage(struct node *node)
         check_if_damaged(&node->groups[i]);
 }
 
-/* Proposes an empty entry if a peer in amnesia needs a longer log. Such a peer has lost entries that it had
- * acknowledged, and votes again only when its log is as long as before. If the lost entries were never committed,
- * the leader's log is shorter than that, and would never grow in an idle slot. */
+/* Proposes an empty entry if a peer in amnesia needs a longer log. Such a peer votes again only when its log is as long
+ * as before. If the lost entries were never committed, the leader's log is shorter than that, and would never grow in
+ * an idle slot. */
 static void lengthen_log_for_amnesia(struct group *group)
 {
     /* Add one entry at a time: only when all earlier ones are committed. */
@@ -174,8 +164,8 @@ static void lengthen_log_for_amnesia(struct group *group)
         group_mark_dirty(group);
 }
 
-/* Raises an alarm if the slot's only voter has lost log entries (amnesia). Only a leader can end amnesia, and this
- * slot can never elect one. */
+/* Raises an alarm if the slot's only voter has amnesia. Only a leader can end amnesia, and this slot can never elect
+ * one. */
 static void report_lost_log(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
@@ -214,10 +204,7 @@ void damage_run(struct node *node)
 
 void damage_stops_apply(struct group *group, const char *text)
 {
-    /* Halt the replica. REPLICA_DAMAGED is the halted state of a replica that is also quarantined.
-     *
-     * The disk thread reports the damage with a delay, and an install may have begun meanwhile. The install replaces
-     * the damaged row, so the replica then stays in REPLICA_INSTALLING. */
+    /* The install replaces the damaged row, so the replica then stays in REPLICA_INSTALLING. */
     if (group->state != REPLICA_INSTALLING)
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
     receiver_drop_applies_and_calls(group);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Detects replicas whose data differs from that of the others, and has them repaired. Each replica keeps a hash of
- * all its rows, the *digest*. Each log entry that is applied updates the digest, so two replicas that are equal at
- * one log index have the same digest there. Only digests of the same index can be compared.
+/* Detects replicas whose data differs from that of the others, and has them repaired. Each log entry that is applied
+ * updates a replica's digest, so two replicas that are equal at one log index have the same digest there. Only digests
+ * of the same index can be compared.
  *
  * Once a second the leader sends its newest state (index and digest) to the others, as a *question*. This begins a
  * *round*. Under load, replicas apply entries in different batches, and rarely stop at the same index. So each replica
@@ -9,25 +9,13 @@
  * answers from the states it has recorded. If it has not applied that index yet, it ends a batch of entries exactly
  * there, and answers then. If it is past the index and has no record of it, it answers "unknown".
  *
- * The digest that a majority of the voters has is right. The leader orders a full install for every member with a
- * different digest. Such a member is quarantined: it refuses requests until the install is done. A leader that is
- * itself in the minority quarantines itself and steps down, and the next leader orders the install. Learners do not
- * count for the majority, because they could not replace a quarantined leader. While no digest has a majority, the slot
- * refuses appends.
+ * The digest that a majority of the voters has is right. Every member with a different digest gets the leader's
+ * *verdict* that it is wrong, and a full install. Such a member is quarantined: it refuses requests until the install
+ * is done. A leader that is itself in the minority quarantines itself and steps down, and the next leader orders the
+ * install. Learners do not count for the majority, because they could not replace a quarantined leader. While no digest
+ * has a majority, the slot is undecided, and refuses appends.
  *
- * A member that does not answer is unchecked, not ok.
- *
- * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). A *row* is a key and its value in the
- *     store.
- *   - digest: a hash of all rows of the slot.
- *   - learner: a member of the slot that has no vote.
- *   - install: the leader replaces the rows of a replica by a copy of its own; a *full* install replaces all of
- *     them.
- *   - diverged: the rows of a replica were found to be wrong. group->is_diverged stays set until they are repaired.
- *   - undecided: the digests of a slot differ, and none has a majority.
- *   - verdict: the leader's message to a member that its digest is wrong. The field wire_digest.verdict also tells
- *     questions and answers apart. */
+ * A member that does not answer is unchecked, not ok. */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -421,13 +409,11 @@ static void quarantine_member(struct group *group, struct member_record *record,
 /* Takes this replica out of service, across restarts, until an install has replaced its rows. */
 static void quarantine_local_replica(struct group *group)
 {
-    /* Store the quarantine, so that it outlasts a restart. */
     static const uint8_t mark = 1;
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
     disk_want_sync(group->node);
 
-    /* Tell the Raft core, which gives up any leadership, and stop the reads. A halted replica has stopped applying
-     * entries at a damaged row. It becomes REPLICA_DAMAGED, which means both halted and quarantined. */
+    /* Tell the Raft core, which gives up any leadership, and stop the reads. */
     atomic_store(&group->is_diverged, true);
     raft_quarantine(group->raft, true);
     if (group->state == REPLICA_NORMAL)
@@ -590,8 +576,8 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
     const struct row_applied *local = comparison == NULL ? NULL : find_state(comparison, verdict->index);
     bool has_other_digest = local != NULL && !hash128_is_equal(local->digest, verdict->digest);
 
-    /* The leader can also base a verdict on a check, in which each replica hashes its rows from disk (check_slot.c). So
-     * the result of this replica's last check counts as confirmation too. */
+    /* The leader can also base a verdict on a check (check_slot.c). So the result of this replica's last check counts
+     * as confirmation too. */
     bool is_confirmed = has_other_digest || check_disagrees(group, verdict->index, verdict->digest);
     if (group->leader != from || !is_confirmed)
         return;
