@@ -1,16 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Produces this node's part of a certificate of erasure, a signed document which says that certain deleted messages are
- * gone from the files of all nodes. A certificate covers one delete, or all deletes of one job. The node signs what its
- * own replicas have recorded (proof.c), and asks no other node. src/certificate defines the statement.
- *
- * Terms:
- *   slot       a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
- *              slot
- *   purge      to remove the bytes of deleted messages from all files of a node
- *   job        deletes the selected messages in all slots, for example those of one user
- *   proof      a slot's record of how far all nodes have applied and purged its deletes
- *   statement  what this node signs: the delete or the job, and the slots in which its purge is proven
- *   prefetch   reads rows on another thread, so that the node's event loop (the *loop*) need not wait for the disk */
+/* Produces this node's part of a certificate of erasure. A certificate covers one delete, or all deletes of one job.
+ * The node signs what its own replicas have recorded (proof.c), and asks no other node. src/certificate defines the
+ * statement. */
 #include "certificate/certificate.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
@@ -61,17 +52,14 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
 
     ret->job = found.items[0];
 
-    /* Ask whether all nodes have purged up to the log index at which the job ended. The slot records this progress
-     * twice: for all deletes, and for those that asked to be purged at once (`erases`). purge_scope_of chooses the
-     * record that applies to this job. */
+    /* Ask whether all nodes have purged up to the log index at which the job ended. */
     return msg_get_proof(node->msg, slot, ret->job.ended_index, purge_scope_of(ret->job.erases), &ret->proof,
                          /* why */ NULL);
 }
 
 /* ---- prefetches (disk/reads.h). They ignore errors, because attest repeats the reads ---------- */
 
-/* Brings the rows of one delete into the store's cache, by reading them and dropping the result. Errors are ignored
- * here, and handled when add_slots reads the rows again.
+/* Brings the rows of one delete into the store's cache, by reading them and dropping the result.
  *
  * A prefetch callback gets the slot of the waiting call, which need not be that of the delete, and one number. So
  * slot_and_index names the delete: its log index * SLOTS_MAX + its slot. */
@@ -95,8 +83,7 @@ static bool save_first_log_index(void *log_index, const struct job_entry *entry)
 }
 
 /* Reads the rows of a job only to bring them into the store's cache, so that add_slots will not wait for the disk.
- * Covers all slots of which this node holds a replica. Errors are ignored, because add_slots handles them when it reads
- * the same rows.
+ * Covers all slots of which this node holds a replica.
  *
  * The signature of a prefetch callback has no room for a string, so id_hash is the hash of the job's id. */
 static void prefetch_job(struct node *node, slot_id call_slot, uint64_t id_hash)

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes a node's signed *statement* (attest.c): that all nodes have removed the messages of one delete,
- * or of one delete job, from their files. It is sent to the node that assembles the certificate of erasure. Each
- * function *_fields both writes and reads its value, depending on the direction of the codec (base/codec.h). */
+/* Encodes and decodes a node's signed statement (attest.c), which is sent to the node that assembles the certificate of
+ * erasure. */
 #include "base/codec.h"
 #include "certificate/certificate.h"
 #include "node/erasure/erasure.h"
@@ -16,7 +15,7 @@ struct attested {
     struct certificate_part part;
 };
 
-/* Encodes or decodes the statement's item for one slot. The last argument of codec_u32 is the highest valid value. */
+/* Encodes or decodes the statement's item for one slot. */
 static void slot_fields(struct codec *codec, struct certificate_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
@@ -36,7 +35,7 @@ static void attested_fields(struct codec *codec, struct attested *attested)
     codec_block(codec, &job->id, DELETE_TEXT_MAX_BYTES);
     fields_codec(codec, delete_origin_fields(&job->origin));
     fields_codec(codec, selection_fields(&job->selection));
-    codec_u32(codec, &job->slots_count, SLOTS_MAX); /* all slots (shards) of the cluster */
+    codec_u32(codec, &job->slots_count, SLOTS_MAX); /* all slots of the cluster */
     CODEC_NUMBERS(codec, &statement->node, &statement->incarnation);
     codec_bool(codec, &job->has_blocked);
     codec_fixed(codec, attested->part.public_key, sizeof(attested->part.public_key));

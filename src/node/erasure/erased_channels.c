@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* When a client asks for an erasure, the node must purge the deleted bytes from its files at once. This file finds the
- * channels that a slot's erasures affect (cover), so that the purge can skip all other channels.
+/* Finds the channels that a slot's erasures cover, so that an urgent pass can skip all other channels.
  *
  * - A delete or an edit with `erase` covers its channel. Its record in the delete log names the channel.
  * - A job by user covers the channels in which its users had written, even if it has found no message there.
@@ -8,19 +7,7 @@
  *
  * All of this is read from replicated rows, so it holds after a restart and after a delta too. If anything is
  * missing or cannot be read, the channels count as unknown, and the caller purges all deletes of the slot. Thread:
- * any.
- *
- * Terms:
- *   slot      a shard of the channels
- *   delta     the changed rows that a replica receives instead of the log entries that it has missed
- *   purge     to remove the bytes of deleted messages from all files of a node
- *   erasure   a delete, an edit or a job with `erase`: its client has asked for a purge at once
- *   job       deletes the messages of a *selection* of users and channels, in many steps
- *   part      the range of log indexes (before.erasures_through, target] whose erasures one run of the purge removes
- *             from a slot. Earlier runs have removed those up to before.erasures_through
- *   user row  says that a user has written in a channel. Its key has the user's name
- *   forget    to remove an empty channel together with its name
- *   search    struct channel_search. It *fails* when is_ok becomes false: the channels then count as unknown */
+ * any. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -35,7 +22,7 @@ struct channel_search {
     struct erased_channels *found;
     struct map *unresolved_numbers; /* owned; the channels that jobs list by their numbers, and that have no name yet */
     struct store_value value;       /* for the row of a job */
-    bool is_ok;                     /* false ends the search */
+    bool is_ok;                     /* false: the search has failed, and the channels count as unknown */
 };
 
 /* ---- the set of channels ---------------------------------------------------------------------- */
@@ -119,8 +106,8 @@ static void add_selected(struct channel_search *search, const struct selection *
 
 /* Adds the channels that an ended job covers.
  *
- * Names can be personal data. So when a job ends, the users, the channel id and sometimes the prefix are removed
- * from its selection (they are *withheld*). The job's row then lists the channels by their numbers instead. */
+ * Names can be personal data. So when a job ends, the users, the channel id and sometimes the prefix are withheld from
+ * its selection. The job's row then lists the channels by their numbers instead. */
 static void add_channels_of_job(struct channel_search *search, const struct row_delete_job *job)
 {
     if (job_has_users(job)) {

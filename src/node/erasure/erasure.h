@@ -7,18 +7,7 @@
  *   proof.c          records in each slot how far all nodes have applied and purged its deletes
  *   attest.c         signs what the slots have recorded about a purge; attest_codec.c encodes the statement
  *
- * Thread: loop.
- *
- * Terms:
- *   slot        a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
- *               slot
- *   purge       to remove the bytes of deleted messages from all files of a node
- *   erasure     a delete, an edit or a delete job whose client has asked for a purge at once
- *   delete log  the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the delete
- *   marker      a row that says that the files have bytes to purge to which no delete refers. They are gone once the
- *               slot is purged up to the marker's log index
- *   install     the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
- *               sends all rows, and a *delta* only the changed ones */
+ * Thread: loop. */
 #ifndef NODE_ERASURE_H
 #define NODE_ERASURE_H
 
@@ -38,13 +27,13 @@ void purge_request_reread(struct group *group);
 /* Call it when a delete was applied. It purges nothing itself: it notes that a purge is needed, and counts the delete
  * for the metrics. */
 void purge_on_delete(struct group *group, const struct msg_delete_result *deleted);
-/* Notes that the whole slot must be purged again. Call it when the next disk job removes the replica's rows. */
+/* Notes that the whole slot must be purged again. Call it when the next disk batch removes the replica's rows. */
 void purge_on_replica_dropped(struct group *group);
 /* Notes what must be purged because of an install. Call it when the install begins. The new rows are the slot's state
  * at log index `index`. is_full says that the install replaces all rows, and not only the changed ones. */
 void purge_on_install(struct group *group, raft_index index, bool is_full);
 /* Notes that a purge is needed for discarded log entries, whose payloads stay in the log's files. Call it when the next
- * disk job discards entries that were never applied, beginning at log index `from`. */
+ * disk batch discards entries that were never applied, beginning at log index `from`. */
 void purge_on_entries_discarded(struct group *group, raft_index from);
 /* Returns the log index up to which the deletes of this scope are purged from all files of this node; 0 if none is. */
 raft_index purge_done_through(struct group *group, enum purge_scope scope);

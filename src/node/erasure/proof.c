@@ -6,21 +6,8 @@
  * had, a replica. It then commits a PROOF command. From then on, any replica can answer without asking another node,
  * and the proof stays valid even if a node goes down.
  *
- * The leader makes such a call once a second (the *periodic call*) while its slot has something to prove, and the call
- * can succeed. A client that asks for the state of a delete makes the same call, and so need not wait for that
- * second.
- *
- * Terms:
- *   slot            a shard of the channels, with its own Raft log and leader. struct group is this node's state for
- *                   one slot
- *   purge           to remove the bytes of deleted messages from all files of a node
- *   erasure         a delete, an edit or a delete job whose client has asked for a purge at once
- *   proof           three log indexes: up to which all nodes have applied the deletes, have purged the erasures
- *                   (`erased`), and have purged all deletes (`purged`)
- *   former replica  a node that no longer is a member of the slot, but may still have its bytes
- *   call            an asynchronous operation (struct node_call), which may be carried out by another node
- *   prefetch        reads rows on another thread, so that the node's event loop need not wait for the disk.
- *                   reads_are_ready starts one if it is needed, and then returns false */
+ * The leader makes such a call periodically, once a second, while its slot has something to prove, and the call can
+ * succeed. A client that asks for the state of a delete makes the same call, and so need not wait for that second. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes the bytes of deleted messages from the files of this node.
  *
- * No read returns a message after its delete, but its bytes stay in the tables (SST files) of RocksDB and in the Raft
- * log. A *pass* removes them for the slots that are due (purge_due.c), each up to the index that the slot had applied
- * when the pass began. The pass rewrites the tables, shortens the Raft logs, replaces the log's files, and finally
- * stores up to which log index each slot is purged (purged_index.c). STATE_ROWS lists its transitions.
+ * No read returns a message after its delete, but its bytes stay in the tables of RocksDB and in the Raft log. A pass
+ * removes them for the slots that are due (purge_due.c), each up to the index that the slot had applied when the pass
+ * began. The pass rewrites the tables, shortens the Raft logs, replaces the log's files, and finally stores up to which
+ * log index each slot is purged (purged_index.c). STATE_ROWS lists its transitions.
  *
  * There are two kinds of passes:
  *
@@ -12,21 +12,7 @@
  *   routine   purges all deletes. If a retention rule deletes in most channels, that can take hours
  *
  * Only one pass works at a time. A routine pass pauses after each step of its rewrite, and an urgent pass can run in
- * any pause. After that, the routine pass gets as much time. So neither kind can hold up the other.
- *
- * Terms:
- *   slot      a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
- *             slot
- *   erasure   a delete, an edit or a delete job whose client has asked for a purge at once
- *   part      what a pass does for one slot: it purges the deletes up to the log index `target`
- *   install   the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
- *             sends all rows, and a *delta* only the changed ones
- *   complete  said of a replica whose rows are the whole state at one log index: not during an install, and not
- *             during or after its removal
- *   dropped   said of a replica that was removed from this node, or replaced by an older copy, while its rows may
- *             still be in the files
- *   marker    a row that says that the files have bytes to purge to which no delete refers. They are gone once the
- *             slot is purged up to the marker's log index */
+ * any pause. After that, the routine pass gets as much time. So neither kind can hold up the other. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -369,7 +355,7 @@ static void retry_rewrite(struct node *node, struct pass *pass)
 }
 
 /* Rewrites the RocksDB tables that contain the deleted messages of the pass. One call may do only a part of the work.
- * pass->tables_kept_by then says why old files remain, and the job is run again. Thread: background */
+ * pass->tables_kept_by then says why old files remain, and the task is run again. Thread: background */
 static void rewrite_run(struct node_background_job *job)
 {
     struct node *node = job->node;
@@ -412,8 +398,8 @@ static void rewrite_failed(struct node *node, struct pass *pass)
     }
 }
 
-/* Called on the node's event loop when the background thread has rewritten tables. Chooses the next state of the pass.
- * pass->tables_kept_by is a text that says why old tables with deleted bytes still exist, or NULL if none is left. */
+/* Called on the node's event loop when the background thread has rewritten tables. Chooses the next state of the
+ * pass. */
 static void rewrite_done(struct node_background_job *job)
 {
     struct node *node = job->node;
@@ -527,8 +513,8 @@ static void start_save(struct node *node, struct pass *pass)
     enter_state(node, pass, PASS_SAVING, /* blocked_by */ NULL);
 }
 
-/* Does nothing: start_save has already added the purged indexes to the disk job. The task exists so that save_done runs
- * when they are on disk. */
+/* Does nothing: start_save has already added the purged indexes to the disk batch. The task exists so that save_done
+ * runs when they are on disk. */
 static enum err save_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
     (void)task, (void)batch, (void)why;
@@ -596,7 +582,6 @@ void purge_tick(struct node *node)
     if (node->is_failed)
         return;
 
-    /* At most one pass works at a time. */
     struct pass *pass = &purge->passes[PASS_URGENT];
     if (!is_working(pass))
         pass = &purge->passes[PASS_ROUTINE];

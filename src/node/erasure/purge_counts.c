@@ -1,20 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts, for the metrics, the deletes that are not purged yet: their messages may still be in this node's files. The
- * counts are only in memory, so the counting begins anew after each start. Deletes from before that moment (up to the
- * log index last_old_index) are read from the delete log into counts.old, a few at a time. Each delete after that
- * moment is added to counts.later when it is applied. A delete counts until the slot's purged index passes it, even if
- * an erasure has removed its bytes before.
- *
- * Terms:
- *   slot          a shard of the channels, with its own Raft log and leader. struct group is this node's state for
- *                 one slot
- *   purge         to remove the bytes of deleted messages from all files of a node
- *   erasure       a delete, an edit or a delete job whose client has asked for a purge at once
- *   pass          one run of the purge. Its *part* for a slot purges the deletes up to the log index `target`
- *   purged index  the log index up to which this node has purged all deletes of a slot
- *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
- *                 delete
- *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk */
+/* Counts, for the metrics, the deletes that are not purged yet. The counts are only in memory, so the counting begins
+ * anew after each start. Deletes from before that moment (up to the log index last_old_index) are read from the delete
+ * log into counts.old, a few at a time. Each delete after that moment is added to counts.later when it is applied. A
+ * delete counts until the slot's purged index passes it, even if an erasure has removed its bytes before. */
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
 
@@ -114,7 +102,7 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
         are_all_counted &=
             slot->purged.state != PURGED_UNREAD && slot->counts.counted_index >= slot->counts.last_old_index;
         has_old |= slot->counts.old.messages > 0;
-        purge_offer_overdue(&node->groups[i], ret); /* notes in ret if the slot's purge is past its deadline */
+        purge_offer_overdue(&node->groups[i], ret);
 
         uint64_t since_s = slot->due.oldest_unpurged_ms / 1000; /* 0: the slot has nothing to purge */
         bool is_oldest = ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s;

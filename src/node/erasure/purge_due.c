@@ -1,34 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides when this node must purge a slot. A delete hides messages at once, but their bytes stay in the files until a
- * purge removes them.
+/* Decides when this node must purge a slot.
  *
- * A slot needs a purge if it has a delete or a *purge marker* above its purged index. A purge marker is a row that
- * requests a purge of bytes that belong to no delete, such as a payload that was logged but never stored. A routine
- * pass is due after half of the option erasure.deadline, or at once if the disk is nearly full or range tombstones
- * take too much memory. An urgent pass is due as soon as an erasure is applied.
+ * A slot needs a purge if it has a delete or a purge marker above its purged index. A routine pass is due after half of
+ * the option erasure.deadline, or at once if the disk is nearly full or range tombstones take too much memory. An
+ * urgent pass is due as soon as an erasure is applied.
  *
- * The need for a purge is derived from stored rows, so a restart or an install cannot make the node forget it.
- *
- * Terms:
- *   slot          a shard of the channels, with its own Raft log and leader. struct group is this node's state for
- *                 one slot
- *   purge         to remove the bytes of deleted messages from all files of a node
- *   erasure       a delete, an edit or a delete job whose client has asked for a purge at once
- *   pass          one run of the purge (purge.c). An *urgent* pass purges the erasures, and a *routine* pass all
- *                 deletes
- *   purged index  the log index up to which this node has purged all deletes of a slot. The *erased index* says the
- *                 same for the erasures only
- *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
- *                 delete
- *   floor         the log index above which the delete log is complete. Older records may have been removed
- *   install       the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
- *                 sends all rows, and a *delta* only the changed ones
- *   dropped       said of a replica that was removed from this node, or replaced by an older copy, while its rows
- *                 may still be in the files
- *   cluster time  the wall-clock time on which a majority of the nodes agrees (node_time_ms). node->now_ms is
- *                 monotonic time
- *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk.
- *                 reads_are_ready starts one if it is needed, and then returns false */
+ * The need for a purge is derived from stored rows, so a restart or an install cannot make the node forget it. */
 #include "node/disk/space.h"
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
@@ -79,8 +56,7 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     due->has_read_deletes = true;
     due->is_urgent = state.erase > slot->purged.erasures_through; /* state.erase: the log index of the latest erasure */
 
-    /* The deadline counts from the oldest unpurged delete. purge_due_add notes that a purge is needed, and keeps the
-     * earliest of the times that it is given.
+    /* The deadline counts from the oldest unpurged delete.
      *
      * The time of a delete is in its record, but a busy slot may remove the record before the purge. So while no record
      * is missing, save a lower bound for the times of all unpurged deletes (deletes_not_before_ms). Once records are
@@ -183,7 +159,6 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     if (due->has_read_deletes && !may_have_new_marker)
         return OK;
 
-    /* If the rows are not in memory, they are prefetched, and a later call reads them. */
     reads_function *prefetch = due->has_read_deletes ? prefetch_marker : prefetch_deletes_and_marker;
     if (!reads_are_ready(&slot->due_gate, group, prefetch, /* its argument */ slot->purged.deletes_through))
         return OK;

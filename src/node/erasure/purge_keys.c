@@ -8,24 +8,7 @@
  *
  * A delete is *pending* if it is not purged yet: its log index is above the slot's purged index. Another thread may
  * remove records from the delete log while these functions read it. So they check whether the delete log is complete
- * only after reading it. Thread: any.
- *
- * Terms:
- *   purge         to remove the bytes of deleted messages from all files of a node. A *pass* is one run of it
- *   erasure       a delete, an edit or a delete job whose client has asked for a purge at once
- *   part          what a pass does for one slot: it purges the deletes up to the log index `target`. `before` says
- *                 how far the slot was purged when the pass began
- *   purged index  before.deletes_through: all deletes up to this log index are purged. before.erasures_through says the
- *                 same for the erasures
- *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
- *                 delete
- *   floor         the log index above which the delete log is complete. Older records may have been removed
- *   marker        a row that says that the files have bytes to purge to which no delete refers. They are gone once
- *                 the slot is purged up to the marker's log index
- *   dropped       said of a replica that was removed from this node, or replaced by an older copy, while its rows
- *                 may still be in the files
- *   seq           the number of a message in its channel
- *   dedup row     remembers the id of a message for some time, so that a retry is recognized */
+ * only after reading it. Thread: any. */
 #include "node/erasure/purge_state.h"
 #include "store/jobs.h"
 
@@ -197,7 +180,6 @@ static bool add_all_deletes(struct store *store, struct msg *msg, const struct p
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
                     struct store_purge *purge)
 {
-    /* Every pass purges the old rows that contain names, such as those of users. */
     bool covers_everything = add_rows_with_names(store, part, purge);
 
     /* Prefer the channels of the erasures, and else take the pending deletes of all channels. */

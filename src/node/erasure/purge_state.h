@@ -1,18 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The purge state of one slot, shared by the files of the purge. erasure.h says what each file does. Thread:
- * loop, unless a comment says otherwise.
- *
- * Terms:
- *   pass          one run of the purge (purge.c). An *urgent* pass purges the erasures, and a *routine* pass all
- *                 deletes
- *   part          what a pass does for one slot: it purges the deletes up to the log index `target`. `before` says
- *                 how far the slot was purged when the pass began
- *   purged index  the log index up to which this node has purged all deletes of a slot. The *erased index* says the
- *                 same for the erasures only
- *   marker        a row that says that the files have bytes to purge to which no delete refers. They are gone once
- *                 the slot is purged up to the marker's log index
- *   dropped       said of a replica that was removed from this node, or replaced by an older copy, while its rows
- *                 may still be in the files */
+ * loop, unless a comment says otherwise. */
 #ifndef NODE_PURGE_STATE_H
 #define NODE_PURGE_STATE_H
 
@@ -27,11 +15,12 @@ enum purged_index_state {
     PURGED_DROPPED, /* they may have rows of a removed or replaced replica; a pass makes the state CURRENT again */
 };
 
-/* How far the slot is purged (purged_index.c). Both indexes are 0 in the state DROPPED. */
+/* How far the slot is purged (purged_index.c). A replica is *dropped* if it was removed from this node, or replaced by
+ * an older copy, while its rows may still be in the files. Both indexes are then 0. */
 struct purged_index {
     enum purged_index_state state;
-    raft_index deletes_through;  /* the *purged index*: all deletes up to this log index are purged */
-    raft_index erasures_through; /* the *erased index*: the erasures up to this one are. At least deletes_through */
+    raft_index deletes_through;  /* the purged index: all deletes up to this log index are purged */
+    raft_index erasures_through; /* the erased index: the erasures up to this one are. At least deletes_through */
     uint64_t dropped_ms;         /* DROPPED: the monotonic time since which this process knows the state */
 };
 
@@ -65,7 +54,7 @@ struct purge_counts {
 /* An urgent pass purges the erasures, and the rows of dropped replicas. A routine pass purges all deletes. */
 enum pass_kind { PASS_URGENT, PASS_ROUTINE, PASS_KINDS };
 
-/* What a pass does for one slot: it purges the deletes of `scope` with a log index up to `target`. */
+/* A pass's *part* for one slot: it purges the deletes of `scope` with a log index up to `target`. */
 struct purge_part {
     slot_id slot;
     struct purged_index before; /* when the pass began */
@@ -138,8 +127,7 @@ void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time
 /* Whether the slot needs a pass of this kind now. */
 bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum pass_kind kind);
 /* For the metrics: computes by how much the slot's purge has missed erasure.deadline, and passes the delay to
- * overdue_offer. That function keeps the longest delay in *ret, and ignores negative ones (the deadline is still
- * ahead). */
+ * overdue_offer. */
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- purge_counts.c --------------------------------------------------------------------------- */

@@ -1,27 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A deleted message stays in a node's files until a *purge* removes its bytes. This file stores and reports how far
- * each slot is purged on this node. A slot has two log indexes for that, each with a time:
+/* Stores and reports how far each slot is purged on this node. A slot has two log indexes for that, each with a time:
  *
  *   purged index   At that time, no file of this node had a message that was deleted up to this index.
  *   erased index   The same holds for each erasure up to this index, and for all earlier deletes in its channels.
  *
- * Nor did any file have a log entry up to either index. Each run of the purge (a *pass*, see purge.c) raises the erased
- * index, and one that takes all deletes of the slot raises both. Later events cannot make these statements false. So
- * the indexes go back only when the replica loses its rows: when the replica is removed, or replaced by an older
- * copy.
- *
- * Terms:
- *   slot     a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
- *            slot
- *   erasure  a delete, an edit or a delete job whose client has asked for a purge at once
- *   part     what a pass does for one slot: it purges the deletes up to the log index `target`. `before` says how
- *            far the slot was purged when the pass began
- *   marker   a row that says that the files have bytes to purge to which no delete refers. They are gone once the
- *            slot is purged up to the marker's log index
- *   install  the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
- *            sends all rows, and a *delta* only the changed ones
- *   dropped  said of a replica that was removed from this node, or replaced by an older copy, while its rows may
- *            still be in the files */
+ * Nor did any file have a log entry up to either index. Each pass raises the erased index, and one that takes all
+ * deletes of the slot raises both. Later events cannot make these statements false. So the indexes go back only when
+ * the replica loses its rows: when the replica is removed, or replaced by an older copy. */
 #include "node/disk/disk.h"
 #include "node/erasure/purge_state.h"
 #include "node/health/fail.h"
@@ -167,8 +152,7 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
     raft_index marker_index = MAX(index, min_index);
 
     /* The kind of a marker tells the purge which rows were discarded. A full install discards all rows (REPLACED). A
-     * delta can discard expired rows for recognizing retried sends (EXPIRED), and rows with names of users
-     * (NAMES_REMOVED). */
+     * delta can discard expired dedup rows (EXPIRED), and rows with names of users (NAMES_REMOVED). */
     if (is_full) {
         purge_put_marker(group, STORE_SLOT_REPLACED, marker_index);
     } else {
