@@ -1,22 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The background job that checks whether all replicas have the same data, for one slot or all slots (node_start_check).
- * It asks each slot's leader to do the check (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot
- * without a leader is tried up to NODE_CHECK_TRIES times. At the end every slot has a result: "ok", "diverged", or
- * "unchecked" with a reason.
+/* The background task that checks whether all replicas have the same data, for one slot or all slots
+ * (node_start_check). It asks each slot's leader to do the check (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a
+ * time. A slot without a leader is tried up to NODE_CHECK_TRIES times. At the end every slot has a result: "ok",
+ * "diverged", or "unchecked" with a reason.
  *
  * A node also starts this job periodically, when it leads a slot that has not been checked for check_interval_ms.
  * Each replica remembers its last check, so a change of leader skips no slot. The periodic job also includes the
- * node's other slots whose interval is half over, so that they are checked together and not in many small jobs.
- *
- * Terms:
- *   slot           a shard of the channels, with its own Raft log and leader. struct group is this node's state for
- *                  one slot
- *   check          every replica of a slot reads all its rows back, and the results are compared. A replica that
- *                  differs has *diverged*
- *   checker        sends the call for one slot, waits for the result, and then takes the next slot
- *   call           an asynchronous operation (struct node_call), which may be carried out by another node
- *   table of jobs  where clients see and cancel the node's jobs (jobs.h). Any thread can queue a job there, and the
- *                  node's event loop starts it */
+ * node's other slots whose interval is half over, so that they are checked together and not in many small jobs. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -272,12 +262,11 @@ void check_job_turn(struct node *node)
 
     checks->has_work = false;
 
-    /* continue_job returns true as long as the job has slots left or waits for a call. */
     bool is_cancelled = jobs_is_cancelled(node->job_table, job->id);
     if (continue_job(node, job, is_cancelled))
         return;
 
-    /* The job is over. If a client has cancelled it, jobs_end leaves its state at "cancelled". */
+    /* If a client has cancelled the job, jobs_end leaves its state at "cancelled". */
     jobs_end(node->job_table, job->id, NODE_JOB_DONE, /* error text */ NULL, node_time_ms(node));
     log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->done_count, is_cancelled);
     free(job);

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The compaction job, with which an operator has RocksDB rewrite all its SST files, or those of one *family*: the
- * rows of one kind, such as messages. RocksDB also compacts continuously by itself. A compaction does not ensure
- * that the bytes of deleted messages leave the disk; only a purge does (erasure/purge.c).
+/* The compaction job, with which an operator has RocksDB rewrite all its SST files, or those of one family. A
+ * compaction does not ensure that the bytes of deleted messages leave the disk; only a purge does (erasure/purge.c).
  *
- * The job compacts one family after another on a background thread, because a family can take minutes. Its state and
- * progress are kept in the node's table of jobs (jobs.h), where clients see and cancel it. */
+ * The job compacts one family after another on a background thread, because a family can take minutes. */
 #include <stdlib.h>
 #include <string.h>
 

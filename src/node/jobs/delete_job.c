@@ -1,30 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries out the jobs that delete the messages of a *selection*, such as all messages of a user, in the slots that
- * this node leads. In each slot, a job begins and ends with a DELETE_JOB command (BEGIN and END).
+/* Carries out the jobs that delete the messages of a selection, such as all messages of a user, in the slots that this
+ * node leads. In each slot, a job begins and ends with a DELETE_JOB command (BEGIN and END).
  *
- * A *sweep* is one pass of a job over all channels of its slot. It consists of *steps*. In each step, a background
- * thread finds the next messages or channels (a *task*), the loop proposes ordinary commands for them, and the slot
- * waits until these are applied. A job sweeps again and again until a sweep finds nothing, and then enters its next
- * state: from DELETING to FORGETTING if it must also forget the emptied channels, then to CLEAN (its END is due) and
- * ENDING. A sweep skips the channels that are under a legal hold. If the last sweep of a state has left work undone
- * for that reason, the job ends with the result "held".
+ * A *scan* is one pass of a job over all channels of its slot. It consists of *steps*. In each step, a background
+ * thread finds the next messages or channels, the loop proposes ordinary commands for them, and the slot waits until
+ * these are applied. A job scans again and again until a scan finds nothing, and then enters its next state: from
+ * DELETING to FORGETTING if it must also forget the emptied channels, then to CLEAN (its END is due) and ENDING. A
+ * scan skips the channels that are under a legal hold. If the last scan of a state has left work undone for that
+ * reason, the job ends with the result "held".
  *
- * The node runs one step at a time. The slots are served in rotation. Within a slot the operators, who have started
- * the jobs, take turns, each with its oldest job. A sweep skips damaged rows, and its job does not end until they
- * are repaired. All progress is kept in memory: a new leader *lists* the running jobs, that is, reads them from the
- * store, and begins each again, but finds only what is left.
- *
- * Terms:
- *   slot        a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
- *               slot
- *   loop        the thread that runs the node's event loop. A *turn* is one iteration of it
- *   propose     to append a command to the Raft log as the leader. Every replica *applies* it once it is committed
- *   legal hold  protects channels from any delete. Such a channel is *held*
- *   forget      to remove an empty channel together with its name
- *   purge       rewrites the database files to remove the bytes of deleted rows. A job that *erases* asks for one
- *   user row    says that a user has written in a channel. Its key has the user's name
- *   halted      said of a replica that applies nothing more, because a committed entry needs a damaged row
- *   undecided   said of a slot whose replicas differ, while no majority of them agrees */
+ * The node runs one step at a time. The slots are served in rotation. Within a slot the operators, who have started the
+ * jobs, take turns, each with its oldest job. A scan skips damaged rows, and its job does not end until they are
+ * repaired. All progress is kept in memory: a new leader reads the running jobs from the store, and begins each again,
+ * but finds only what is left. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -50,8 +38,8 @@ enum { ENDS_MAX = 256 };
 
 /* A job passes through these states in order. It is freed when its last END is applied. */
 enum job_state {
-    JOB_DELETING,   /* its sweeps find messages, and propose DELETE */
-    JOB_FORGETTING, /* only with forget_channels: its sweeps find empty channels, and propose FORGET */
+    JOB_DELETING,   /* its scans find messages, and propose DELETE */
+    JOB_FORGETTING, /* only with forget_channels: its scans find empty channels, and propose FORGET */
     JOB_CLEAN,      /* nothing is left; its END is due */
     JOB_ENDING,     /* its END is proposed */
 };
@@ -70,7 +58,7 @@ struct left_behind {
     bool has_empty_channel; /* which the job would have forgotten */
 };
 
-/* The progress of a job's current sweep. */
+/* The progress of a job's current scan. */
 struct sweep {
     struct channel next_channel; /* the next step begins here; its id is owned. Empty id: at the first channel */
     uint64_t next_seq;
@@ -91,11 +79,11 @@ struct running_job {
     uint64_t began_ms;
 
     struct sweep sweep;
-    struct forget_plan *plan; /* FORGETTING: owned; NULL if all its commands are proposed, or while the task owns it */
+    struct forget_plan *plan; /* FORGETTING: owned; NULL if it is used up, or while the lookup owns it */
     uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
 
     uint64_t deletes, messages, last_delete_index; /* after DELETING: the totals for its END */
-    struct left_behind held;                       /* what its last sweeps have passed */
+    struct left_behind held;                       /* what its last scans have passed */
     struct selection end_after; /* where its last END has stopped; from_uid and channel_id are owned */
 };
 
@@ -114,7 +102,8 @@ struct led_slot {
 
 enum task_kind { TASK_NONE, TASK_LIST_JOBS, TASK_FIND_MESSAGES, TASK_FIND_CHANNELS, TASK_KINDS };
 
-/* The part of a step that reads the store. A background thread owns this struct, except `job`, until task_done. */
+/* A *lookup*: the part of a step that reads the store. A background thread owns this struct, except `job`, until
+ * task_done. */
 struct task {
     struct node_background_job background;
     enum task_kind kind; /* TASK_NONE: no step is running */
@@ -125,7 +114,7 @@ struct task {
     struct why why;
 
     /* LIST_JOBS */
-    /* The slot's applied index when the task began. Jobs that begin after it are added by delete_job_changed. */
+    /* The slot's applied index when the lookup began. Jobs that begin after it are added by delete_job_changed. */
     raft_index applied_at_start;
     struct msg_delete_jobs listed;
 
@@ -190,7 +179,7 @@ static void plan_free(struct forget_plan **plan)
     *plan = NULL;
 }
 
-/* Takes the job out of its list, and frees it. If a task is running for the job, its result will be ignored. */
+/* Takes the job out of its list, and frees it. If a lookup is running for the job, its result will be ignored. */
 static void job_free(struct delete_jobs_work *work, struct running_job *job)
 {
     if (work->task.job == job)
@@ -228,10 +217,10 @@ static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, s
     return false;
 }
 
-/* Records where the job's next step begins. If the sweep has more to read (has_more), that is the message next_seq of
- * the channel `next`. Otherwise the sweep is over, and *sweep is zeroed, so that a new one begins at the first channel.
+/* Records where the job's next step begins. If the scan has more to read (has_more), that is the message next_seq of
+ * the channel `next`. Otherwise the scan is over, and *sweep is zeroed, so that a new one begins at the first channel.
  *
- * Returns true if the job can enter its next state: the sweep is over, and none of its steps has found work or skipped
+ * Returns true if the job can enter its next state: the scan is over, and none of its steps has found work or skipped
  * a damaged row. */
 static bool advance_sweep(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
 {
@@ -248,11 +237,11 @@ static bool advance_sweep(struct sweep *sweep, bool has_more, struct channel nex
     return is_finished;
 }
 
-/* Moves a job to its next state, after a sweep that has found nothing. */
+/* Moves a job to its next state, after a scan that has found nothing. */
 static void enter_next_state(struct group *group, struct running_job *job)
 {
     assert(job->state == JOB_DELETING || job->state == JOB_FORGETTING);
-    assert(job->damage_retry_ms == 0); /* the sweep has skipped no damaged row */
+    assert(job->damage_retry_ms == 0); /* the scan has skipped no damaged row */
     assert(job->plan == NULL);
 
     if (job->state == JOB_DELETING && job->wants_forget) {
@@ -269,7 +258,7 @@ static void enter_next_state(struct group *group, struct running_job *job)
 }
 
 /* Proposes a command of a step, and notes its log index, for which the slot's next step waits. If that fails, pauses
- * the slot and returns false; the next sweep finds the rest. */
+ * the slot and returns false; the next scan finds the rest. */
 static bool propose(struct group *group, struct command *command)
 {
     assert(group->role == RAFT_LEADER);
@@ -285,7 +274,7 @@ static bool propose(struct group *group, struct command *command)
     return true;
 }
 
-/* ---- the tasks: *_run runs on a background thread, and *_done on the loop ---------------------- */
+/* ---- the lookups: *_run runs on a background thread, and *_done on the loop ---------------------- */
 
 /* Reads the running jobs of the slot from the store. */
 static enum err list_jobs_run(const struct group *group, struct task *task)
@@ -295,10 +284,10 @@ static enum err list_jobs_run(const struct group *group, struct task *task)
     return msg_list_delete_jobs(group->node->msg, &query, &task->arena, &task->listed, &task->why);
 }
 
-/* Called on the loop when a task has read the slot's running jobs from the store. Replaces the jobs in memory by
+/* Called on the loop when a lookup has read the slot's running jobs from the store. Replaces the jobs in memory by
  * those in task->listed.
  *
- * A job may have begun while the task ran, at a log index above task->applied_at_start. delete_job_changed has
+ * A job may have begun while the lookup ran, at a log index above task->applied_at_start. delete_job_changed has
  * already put such a job in memory, so it is neither freed nor added here. */
 static void list_jobs_done(struct group *group, struct task *task)
 {
@@ -307,8 +296,7 @@ static void list_jobs_done(struct group *group, struct task *task)
     free_jobs_through_index(work, &slot->searching, task->applied_at_start);
     free_jobs_through_index(work, &slot->clean, task->applied_at_start);
 
-    /* The list is ordered oldest first, so the listed jobs go in front of those that have remained. list_append
-     * inserts just before the link that it is given. */
+    /* The list is ordered oldest first, so the listed jobs go in front of those that have remained. */
     struct list *first_newer = slot->searching.next;
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
@@ -335,8 +323,7 @@ static enum err read_job(const struct group *group, struct task *task, bool want
 
     task->query.selection = task->stored_job.selection;
 
-    /* Complete the *origin*, which the step copies into each of its commands. It records who has asked for the
-     * delete, in which request (here: the job's id), and whether to erase. */
+    /* Complete the origin, which the step copies into each of its commands. */
     task->stored_job.origin.request_id = task->stored_job.job;
     task->stored_job.origin.erases = task->stored_job.erases;
     return OK;
@@ -398,21 +385,21 @@ static enum err find_messages_run(const struct group *group, struct task *task)
     skip_held(task);
     err = skip_damaged(group, task);
 
-    /* If this is the last step of the sweep and has found nothing, the job may be finished. Its END will then need the
+    /* If this is the last step of the scan and has found nothing, the job may be finished. Its END will then need the
      * totals of what it has deleted. */
     if (err == OK && task->found.channels_count == 0 && !task->found.more)
         err = read_job(group, task, /* wants_totals */ true);
     return err;
 }
 
-/* Proposes a DELETE for each channel that the task has found. Stops at the first one that is refused. */
+/* Proposes a DELETE for each channel that the lookup has found. Stops at the first one that is refused. */
 static void propose_deletes(struct group *group, const struct task *task)
 {
     const struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
 
     /* If the job erases, its END normally starts the purge. But the END is far off if the job must first forget
-     * channels, or wait for the repair of damaged rows. In those cases the sweep's last DELETE gets the flag
+     * channels, or wait for the repair of damaged rows. In those cases the scan's last DELETE gets the flag
      * COMMAND_ERASE, which starts a purge too. */
     bool purges_after_sweep = task->stored_job.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
@@ -431,7 +418,7 @@ static void propose_deletes(struct group *group, const struct task *task)
 }
 
 /* The second half of a step, on the loop: proposes the deletes for the messages that find_messages_run has found,
- * and advances the sweep. If a whole sweep has found nothing to delete, the job enters its next state. */
+ * and advances the scan. If a whole scan has found nothing to delete, the job enters its next state. */
 static void find_messages_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -446,18 +433,17 @@ static void find_messages_done(struct group *group, struct task *task)
     propose_deletes(group, task);
     job->sweep.has_found |= found->channels_count > 0;
 
-    /* Count the messages that this sweep has skipped because of a legal hold. The job's END reports the count of the
-     * final sweep. job->sweep is zeroed when a sweep ends, so job->held keeps a copy. */
+    /* Count the messages that this scan has skipped because of a legal hold. The job's END reports the count of the
+     * final scan. job->sweep is zeroed when a scan ends, so job->held keeps a copy. */
     job->sweep.held.messages += task->held_messages;
     job->held.messages = job->sweep.held.messages;
 
-    /* If the sweep ends here and has skipped damaged rows, delay the next sweep, to give the repair some time. */
+    /* If the scan ends here and has skipped damaged rows, delay the next scan, to give the repair some time. */
     if (!found->more)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
-    /* advance_sweep returns true if this step completes a sweep that has found neither messages nor damage. In that
-     * case the background thread has also read the job's totals into task->stored_job. Keep them for the END
-     * command. */
+    /* If this step completes a scan that has found neither messages nor damage, the background thread has also read
+     * the job's totals into task->stored_job. Keep them for the END command. */
     bool is_all_deleted = advance_sweep(&job->sweep, found->more, found->next, found->next_seq);
     if (is_all_deleted) {
         job->deletes = task->stored_job.deletes;
@@ -467,10 +453,8 @@ static void find_messages_done(struct group *group, struct task *task)
     }
 }
 
-/* Prepares a step of a job that forgets channels. A *plan* is a list of FORGET commands for the next empty channels.
- * Finding them is expensive, so one plan serves several steps. Makes a plan unless the job has one, and takes its next
- * commands for this step. Checks that they need no damaged row, because applying such a command would halt the
- * replica. */
+/* Prepares a step of a job that forgets channels. Makes a plan unless the job has one, and takes its next commands for
+ * this step. Checks that they need no damaged row, because applying such a command would halt the replica. */
 static enum err find_channels_run(const struct group *group, struct task *task)
 {
     enum err err = read_job(group, task, /* wants_totals */ false);
@@ -482,7 +466,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
         const struct msg_forgets_query query = {.slot = task->slot,
                                                 .selection = task->query.selection,
                                                 .below_index = task->query.below_index,
-                                                .after = task->query.next}; /* where the sweep has got to */
+                                                .after = task->query.next}; /* where the scan has got to */
         plan = task->plan = alloc_zero(sizeof(*plan));
         arena_init(&plan->arena);
         err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
@@ -506,17 +490,15 @@ static void propose_forgets(struct group *group, const struct task *task)
     const struct msg_forgets *forgets = &task->plan->forgets;
 
     for (uint32_t i = task->plan->step_start; i < task->plan->step_end; i++) {
-        /* If the job erases, the last command of the sweep gets COMMAND_ERASE, which starts a purge. */
+        /* If the job erases, the last command of the scan gets COMMAND_ERASE, which starts a purge. */
         bool is_last_of_sweep = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
                                   .flags = task->stored_job.erases && is_last_of_sweep ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
 
-        /* The command records who has asked for the job. */
         command.forget.origin = task->stored_job.origin;
 
-        /* A *consumer* is a client that must confirm the deletes in all channels whose names have a given prefix. Once
-         * FORGET has removed a channel's name, the name can no longer tell which consumers to wait for. To avoid
+        /* Once FORGET has removed a channel's name, the name can no longer tell which consumers to wait for. To avoid
          * waiting for all of them, the command saves two hints:
          * - token_prefix: how the name began, such as "eu-" if the operator's access token is limited to "eu-...". It
          *   is left out if it would reveal the whole name.
@@ -538,7 +520,7 @@ static void propose_forgets(struct group *group, const struct task *task)
  * the loop.
  *
  * task->plan lists the commands. A long list takes several steps, and this step proposes the commands before
- * plan->step_end. The sweep goes on to further channels only when the list is used up. If a whole sweep has found
+ * plan->step_end. The scan goes on to further channels only when the list is used up. If a whole scan has found
  * nothing to forget, the job enters its next state. */
 static void find_channels_done(struct group *group, struct task *task)
 {
@@ -551,7 +533,7 @@ static void find_channels_done(struct group *group, struct task *task)
     propose_forgets(group, task);
     job->sweep.has_found |= forgets->count > 0;
 
-    /* The job's END command must say whether a legal hold has kept the last sweep from forgetting an empty channel.
+    /* The job's END command must say whether a legal hold has kept the last scan from forgetting an empty channel.
      * job->sweep is already zeroed by then, so copy the flag to job->held. */
     job->sweep.held.has_empty_channel |= forgets->has_held;
     job->held.has_empty_channel = job->sweep.held.has_empty_channel;
@@ -579,14 +561,14 @@ static const struct {
     [TASK_FIND_CHANNELS] = {find_channels_run, find_channels_done},
 };
 
-/* Runs the `run` function for the kind of the task. Thread: background */
+/* Runs the `run` function for the kind of the lookup. Thread: background */
 static void task_run(struct node_background_job *background)
 {
     struct task *task = CONTAINER_OF(background, struct task, background);
     task->err = task_handlers[task->kind].run(&background->node->groups[task->slot], task);
 }
 
-/* Makes the task ready for the next step. Also called if the node stops before the task has run. */
+/* Makes the lookup ready for the next step. Also called if the node stops before the lookup has run. */
 static void task_clear(struct node_background_job *background)
 {
     struct task *task = CONTAINER_OF(background, struct task, background);
@@ -596,7 +578,7 @@ static void task_clear(struct node_background_job *background)
     arena_clear(&task->arena);
 }
 
-/* What the loop does with a task that has run. */
+/* What the loop does with a lookup that has run. */
 enum task_outcome {
     TASK_USABLE,          /* uses its result */
     TASK_OBSOLETE,        /* ignores it: its job has ended meanwhile */
@@ -607,20 +589,20 @@ enum task_outcome {
     TASK_FAILED,          /* stops the node */
 };
 
-/* Decides whether the result of a finished background task can be used. The task may have failed, or the slot may have
- * changed while it ran. There are two kinds of tasks: a listing reads the slot's running jobs from the store, and a
- * search finds the next messages or channels that task->job must remove. */
+/* Decides whether the result of a finished background lookup can be used. The lookup may have failed, or the slot may
+ * have changed while it ran. There are two kinds of lookups: a listing reads the slot's running jobs from the store,
+ * and a search finds the next messages or channels that task->job must remove. */
 static enum task_outcome outcome_of(const struct group *group, const struct task *task)
 {
     bool is_listing = task->kind == TASK_LIST_JOBS;
 
-    /* While the replica is being replaced or removed, the task may have read incomplete rows, whatever its error
+    /* While the replica is being replaced or removed, the lookup may have read incomplete rows, whatever its error
      * says. */
     if (!replica_is_complete(group))
         return TASK_SLOT_UNREADABLE;
 
     if (task->err == ERR_CORRUPT)
-        /* A damaged row delays only the task's job. If the task has no job, it delays the whole slot. */
+        /* A damaged row delays only the lookup's job. If the lookup has no job, it delays the whole slot. */
         return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_UNREADABLE;
 
     /* A search begins by reading its job from the store. ERR_NOT_FOUND means that the job has ended, which is no
@@ -638,9 +620,8 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
     return is_job_gone ? TASK_JOB_GONE : TASK_USABLE;
 }
 
-/* Called on the loop when the background thread has finished a task. Uses the task's result, unless the task has
- * failed, or its job or this node's leadership has ended meanwhile. Setting are_jobs_stale makes the node read the
- * slot's jobs from the store again. */
+/* Called on the loop when the background thread has finished a lookup. Uses the lookup's result, unless the lookup has
+ * failed, or its job or this node's leadership has ended meanwhile. */
 static void task_done(struct node_background_job *background)
 {
     struct task *task = CONTAINER_OF(background, struct task, background);
@@ -655,19 +636,19 @@ static void task_done(struct node_background_job *background)
     case TASK_USABLE:
         task_handlers[task->kind].done(group, task);
         break;
-    case TASK_OBSOLETE: /* the job has ended while the task ran */
+    case TASK_OBSOLETE:
         break;
-    case TASK_JOB_GONE: /* the store has no such running job */
+    case TASK_JOB_GONE:
         job_free(node->delete_jobs, task->job);
         break;
-    case TASK_JOB_DAMAGED: /* the job has met a damaged row: pause only this job */
+    case TASK_JOB_DAMAGED:
         task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS;
         break;
     case TASK_SLOT_UNREADABLE:
         slot->retry_ms = node->now_ms + NODE_SECOND_MS;
         slot->are_jobs_stale = true;
         break;
-    case TASK_OLD_TERM: /* the leadership under which the task began has ended */
+    case TASK_OLD_TERM:
         slot->are_jobs_stale = true;
         break;
     case TASK_FAILED:
@@ -675,11 +656,11 @@ static void task_done(struct node_background_job *background)
         break;
     }
 
-    node->delete_jobs->may_have_work = true; /* the next turn may start another task */
+    node->delete_jobs->may_have_work = true; /* the next turn may start another lookup */
     task_clear(background);
 }
 
-/* Hands the task to a background thread, which calls task_run. Notes the term and the applied index, so that the
+/* Hands the lookup to a background thread, which calls task_run. Notes the term and the applied index, so that the
  * loop can tell afterwards what has changed meanwhile. */
 static void start_task(struct group *group, struct task *task, enum task_kind kind)
 {
@@ -691,13 +672,13 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
     background_submit(group->node, &task->background);
 }
 
-/* Begins a step of the job: starts the background task that finds its next messages or channels, from where the
- * sweep has got to. The job covers only what was written before its BEGIN, at job->begin_index. */
+/* Begins a step of the job: starts the background lookup that finds its next messages or channels, from where the
+ * scan has got to. The job covers only what was written before its BEGIN, at job->begin_index. */
 static void start_step(struct group *group, struct task *task, struct running_job *job)
 {
     assert(group->applied >= led_slot_of(group)->last_proposed_index); /* else it would find the same messages again */
     assert(task->plan == NULL);
-    /* Copy the channel id, because the job can be freed while the task runs. */
+    /* Copy the channel id, because the job can be freed while the lookup runs. */
     struct channel next = {job->sweep.next_channel.type, arena_copy(&task->arena, job->sweep.next_channel.id)};
     task->query = (struct msg_selection_query){.slot = group->slot,
                                                .wants = MSG_SELECTED_RANGES,
@@ -708,7 +689,7 @@ static void start_step(struct group *group, struct task *task, struct running_jo
                                                .next = next,
                                                .next_seq = job->sweep.next_seq};
 
-    /* job->plan has the FORGET commands that an earlier step has found but not yet proposed, or is NULL. The task
+    /* job->plan has the FORGET commands that an earlier step has found but not yet proposed, or is NULL. The lookup
      * owns the plan while it runs. */
     task->job = job;
     task->plan = job->plan;
@@ -778,9 +759,8 @@ static enum err propose_end(struct group *group, const struct running_job *job)
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 
-/* Proposes the END of the slot's jobs that have nothing left to do. Many ENDs at once would delay the clients'
- * writes, so each slot may have only an equal share of ENDS_MAX in flight. `task` is the node's one background task,
- * which may be working for any slot. */
+/* Proposes the END of the slot's jobs that have nothing left to do. Many ENDs at once would delay the clients' writes,
+ * so each slot may have only an equal share of ENDS_MAX in flight. */
 static void end_clean_jobs(struct group *group, const struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
@@ -793,8 +773,7 @@ static void end_clean_jobs(struct group *group, const struct task *task)
     if (must_list_jobs(group) || is_listing || !may_propose(group))
         return;
 
-    /* slot->clean has the jobs that need an END (JOB_CLEAN), and those whose END is in flight (JOB_ENDING). If the
-     * limit stops this loop, has_deferred_ends requests another call for the remaining jobs. */
+    /* If the limit stops this loop, has_deferred_ends requests another call for the remaining jobs. */
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
         struct running_job *job = job_at(at);
         if (ending_count == ending_max) {
@@ -803,8 +782,6 @@ static void end_clean_jobs(struct group *group, const struct task *task)
         }
 
         if (job->state == JOB_CLEAN) {
-            /* An END removes the rows that say in which channels the job's users have written. Postpone the END while
-             * another job needs those rows to find the channels that it must forget. */
             if (are_user_rows_needed(slot, job))
                 continue;
             if (propose_end(group, job) != OK)
@@ -839,10 +816,10 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
     return ret;
 }
 
-/* Starts the slot's next background task: the listing of its jobs if that is needed, or else a step of one job.
+/* Starts the slot's next background lookup: the listing of its jobs if that is needed, or else a step of one job.
  *
- * The node runs only one task at a time, so the caller tries the slots in turn. Returns true if the caller must stop at
- * this slot, because the slot has started a task or is briefly waiting to start one. */
+ * The node runs only one lookup at a time, so the caller tries the slots in turn. Returns true if the caller must stop
+ * at this slot, because the slot has started a lookup or is briefly waiting to start one. */
 static bool start_next_task(struct group *group, struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
@@ -857,7 +834,7 @@ static bool start_next_task(struct group *group, struct task *task)
         return false;
 
     if (must_list_jobs(group)) {
-        /* Mark the jobs as listed in advance. If the task fails, task_done sets are_jobs_stale again. */
+        /* Mark the jobs as listed in advance. If the lookup fails, task_done sets are_jobs_stale again. */
         slot->listed_term = group->term;
         slot->are_jobs_stale = false;
         slot->last_proposed_index = 0; /* the jobs begin again, and wait for no earlier step */
@@ -879,7 +856,7 @@ static bool start_next_task(struct group *group, struct task *task)
     return true;
 }
 
-/* Tries the slots in rotation, from work->next_slot on, until one starts a task or is about to. Returns false if none
+/* Tries the slots in rotation, from work->next_slot on, until one starts a lookup or is about to. Returns false if none
  * does. next_slot stays at that slot, so that its job continues at the next call. */
 static bool serve_next_slot(struct node *node, struct delete_jobs_work *work)
 {
@@ -1011,8 +988,8 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
 
     arena_init(&work->task.arena);
 
-    /* The lane chooses the background thread: delete jobs share the one that helps replicas catch up. `.forget` has
-     * nothing to do with forgetting channels: it is called instead of `.done` if the node stops first. */
+    /* Delete jobs share the lane of catch-up. `.forget` has nothing to do with forgetting channels: it is called
+     * instead of `.done` if the node stops first. */
     work->task.background = (struct node_background_job){
         .lane = NODE_BACKGROUND_CATCHUP, .run = task_run, .done = task_done, .forget = task_clear};
     return work;

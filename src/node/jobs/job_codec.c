@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes what one node asks another about its jobs (job_requests.c), and the responses. Also encodes
- * and decodes a node's *report*: what only that node knows, such as its alarms and jobs. A job is work that outlasts
- * a request, such as a consistency check. Its *items* are its results, for example one for each replica.
- *
- * Each function *_fields both writes and reads its value, depending on the direction of the codec (base/codec.h).
- * The last argument of a codec_* function is usually the highest valid value or size. An invalid value makes the
- * codec fail, which codec_is_done reports at the end. */
+/* Encodes and decodes what one node asks another about its jobs (job_requests.c), and the responses. Also encodes and
+ * decodes a node's report. */
 #include <string.h>
 
 #include "base/codec.h"
@@ -55,7 +50,7 @@ static void text_field(struct codec *codec, const char **text)
 }
 
 /* Writes or reads one item of a job. Every item has its outcome as a text, in `result`. A consistency check also uses
- * slot and node. A compaction uses family (the kind of rows that it has compacted) and the two sizes. */
+ * slot and node. A compaction uses family and the two sizes. */
 static void item_fields(struct codec *codec, struct node_job_item *item)
 {
     codec_u32(codec, &item->slot, SLOTS_MAX - 1);

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts, gets, lists and cancels the jobs in this node's table (jobs.h), for its own clients and other nodes. A job is
- * work that outlasts a request: a consistency check, or a compaction of the database files. */
+/* Starts, gets, lists and cancels the jobs in this node's table (jobs.h), for its own clients and other nodes. */
 #include <string.h>
 
 #include "node/jobs/jobs.h"

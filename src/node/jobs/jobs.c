@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of a node's jobs (jobs.h). A job is work that outlasts a request, such as a consistency check. It is
- * *open* while it is queued or running. Its progress is counted in *parts*, such as slots, and its results are
- * *items*. job->view is the job as clients see it.
+/* The table of a node's jobs (jobs.h). A job is *open* while it is queued or running. Its progress is counted in parts,
+ * such as slots.
  *
  * The table is an array of at most NODE_JOBS_MAX jobs, oldest first, under one lock. The static functions expect
  * that their caller holds the lock. When the array is full, a new job replaces the oldest job that has ended. */

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of a node's jobs: work that outlasts a request, such as a check or a compaction. The table only records
- * their state. The module that carries out a job starts it with jobs_begin, reports what it has done, and polls
- * jobs_is_cancelled. The table is in memory: a restart empties it. node.h has what clients see of a job. Thread: any,
- * unless a comment says otherwise. */
+/* The table of a node's checks and compactions. The table only records their state. The module that carries out a job
+ * starts it with jobs_begin, reports what it has done, and polls jobs_is_cancelled. The table is in memory: a restart
+ * empties it. node.h has what clients see of a job. Thread: any, unless a comment says otherwise. */
 #ifndef NODE_JOBS_H
 #define NODE_JOBS_H
 
@@ -24,8 +23,8 @@ void jobs_set_self(struct jobs *jobs, node_id self);
 void jobs_free(struct jobs *jobs);
 
 /* Queues a job that consists of `total` parts. Fills ret_id (NODE_JOB_ID_BYTES). target says what the job works
- * on. For a check, it is a slot, or JOBS_NO_SLOT for all slots. For a compaction of the store, it is one kind of rows
- * (enum store_family), or STORE_FAMILIES for all kinds.
+ * on. For a check, it is a slot, or JOBS_NO_SLOT for all slots. For a compaction of the store, it is an
+ * enum store_family, or STORE_FAMILIES for all.
  * Errors: ERR_CONFLICT  a job of this kind is queued or running; why names it
  *         ERR_BUSY      NODE_JOBS_MAX jobs are queued or running */
 MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t target, uint64_t total,
