@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Measures consumer lag. A *consumer* is a registered reader of the changes of all channels, and *confirms* how far
- * it has read. Its lag is the age of the oldest delete that it has not confirmed. The result is only reported as a
- * metric; the node never waits for a consumer.
+/* Measures consumer lag: the age of the oldest delete that a consumer has not confirmed. The result is only reported as
+ * a metric; the node never waits for a consumer.
  *
- * Each node measures the slots (shards) that it leads. It first reads the consumers, which are stored in slot 0,
- * with a READ call, on another node if necessary. A background thread then reads the records of the slots' deletes. */
+ * Each node measures the slots that it leads. It first reads the consumers, which are stored in slot 0, with a READ
+ * call, on another node if necessary. A background thread then reads the records of the slots' deletes. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -23,7 +22,7 @@ struct consumer_lag {
     struct msg_query consumers_query;
     struct node_call call;
     struct node_background_job job;
-    bool is_busy; /* the call or the job is pending, and owns `found` and `has_succeeded` */
+    bool is_busy; /* the call or the task is pending, and owns `found` and `has_succeeded` */
     bool has_succeeded;
     struct oldest found, last_result; /* results of the running measurement, and of the last successful one */
     uint64_t began_ms;                /* monotonic: when the last measurement began */
@@ -37,9 +36,8 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
     struct msg_answer answer;
     struct arena arena;
 
-    /* Ask the slot for the time of the first delete that each consumer has not confirmed. node_history is an id that
-     * changes when the cluster is restored from a backup. A consumer whose position has another id counts as having
-     * confirmed nothing. */
+    /* Ask the slot for the time of the first delete that each consumer has not confirmed. A consumer whose position is
+     * from another history counts as having confirmed nothing. */
     for (uint32_t i = 0; i < consumers->count; i++)
         progress[i] = consumer_progress_in(&consumers->items[i], node_history(lag->node), slot);
 

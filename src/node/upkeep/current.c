@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stores for each replica the last time at which it was known to be up to date. A restore from this data directory
  * can then report up to which time its knowledge of deletes is complete. The log cannot show that: a slot without
- * new entries may be idle, or this node may be cut off.
- *
- * A *slot* is a shard of the data, a *replica* is its copy on this node, and a *group* is this node's state for it. */
+ * new entries may be idle, or this node may be cut off. */
 #include "node/disk/disk.h"
 #include "node/state/clock.h"
 #include "node/upkeep/state.h"
 
 enum { CURRENT_INTERVAL_MS = 10000 };
 
-/* Stores the replica's applied index and when it was last up to date, once in each CURRENT_INTERVAL_MS. time_ms is
- * the wall-clock time of the cluster, and node->now_ms monotonic time. */
+/* Stores the replica's applied index and when it was last up to date, once in each CURRENT_INTERVAL_MS. */
 void current_each_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;

@@ -1,16 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes old deduplication records expire. Such a record remembers the client_msg_no of a stored message, so that a
- * retry within dedup_window_ms does not store the message twice. The records of one period of time form a *generation*.
- * Every quarter of the window, the leader proposes a Raft command that starts a new generation. The same command
- * removes the generations that are older than the whole window.
+/* Makes dedup rows expire after dedup_window_ms, a generation at a time. Every quarter of the window, the leader
+ * proposes a Raft command that starts a new generation. The same command removes the generations that are older than
+ * the whole window.
  *
- * After the clocks were set back, the newest generation can be dated in the future, and nothing would expire until
- * that date. The leader then proposes a new generation, which resets the dates of the earlier ones to the current
- * time. The leader first waits for FUTURE_WAIT_MS, because the clock of a machine that was suspended is behind for
- * some seconds, and using that time would make records expire early.
- *
- * Terms: A *client_msg_no* is the id that a client gives its message. A *halted* replica applies nothing more, because
- * a committed entry needs a damaged row. */
+ * After the clocks were set back, the newest generation can be dated in the future, and nothing would expire until that
+ * date. The leader then proposes a new generation, which resets the dates of the earlier ones to the current time. The
+ * leader first waits for FUTURE_WAIT_MS, because the clock of a machine that was suspended is behind for some seconds,
+ * and using that time would make rows expire early. */
 #include "node/calls/calls.h"
 #include "node/health/fail.h"
 #include "node/state/clock.h"
@@ -31,8 +27,7 @@ static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; the loop's own read reports the error */
 }
 
-/* On the slot's leader, proposes a new generation if one is due. time_ms is the wall-clock time of the cluster, and
- * node->now_ms the monotonic time. */
+/* On the slot's leader, proposes a new generation if one is due. */
 void dedup_generation_each_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
@@ -51,8 +46,6 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
     if (node->now_ms - upkeep->generation_checked_ms < interval_ms)
         return;
 
-    /* msg_get_slot_state below must not wait for the disk. If the state is not in memory, reads_are_ready has another
-     * thread load it, and returns false. generation_gate remembers the pending read until a later call tries again. */
     if (!reads_are_ready(&upkeep->generation_gate, group, prefetch_state, /* arg */ 0))
         return;
     upkeep->generation_checked_ms = node->now_ms;
@@ -76,7 +69,7 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
         upkeep->future_since_ms = node->now_ms;
     bool is_future = upkeep->future_since_ms != 0 && node->now_ms - upkeep->future_since_ms >= FUTURE_WAIT_MS;
 
-    /* A slot without records needs no new generation. */
+    /* A slot without dedup rows needs no new generation. */
     bool is_old = time_ms >= state.dedup_started_ms + quarter_ms;
     if (state.dedup_rows > 0 && (is_old || is_future)) {
         struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {.window_ms = window_ms}};

@@ -1,15 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes old records from the delete log of a slot, and old delete jobs with them.
  *
- * The *delete log* has a *record* of each delete, ordered by its Raft log index. Records are removed by raising two log
- * indexes:
+ * Records are removed by raising two log indexes:
  *
- * - The *floor*. Above it, the delete log is complete. Raising it removes the records of expiries and ordinary edits.
+ * - The floor. Above it, the delete log is complete. Raising it removes the records of expiries and ordinary edits.
  * - The *floor of requested deletes*, which is never higher. Raising it removes the records of deletes and erasures
  *   that clients have requested, and ended jobs. A job that a legal hold has stopped stays (msg/apply/jobs.c).
  *
- * The leader computes new floors (a *plan*) and proposes them, so that all replicas remove the same records. make_plan
- * has four steps:
+ * The leader computes new floors (struct collection_plan) and proposes them, so that all replicas remove the same
+ * records. make_plan has four steps:
  *
  * 1. raise_past_old: both floors pass the old records and jobs that every member has applied (rule R13 in
  *    src/raft/README.md). A member counts even if it is down, is a learner, or is receiving an install: a delta without
@@ -25,19 +24,8 @@
  *
  * An operator's force_floor overrides all four. It keeps only a job whose purge this slot has not proven.
  *
- * Terms:
- *   old          older than delete_log_retention_ms, that is, from before the time retention_cutoff_ms. A record
- *                that is dated in the future, because clocks were ahead, is old once a later record is
- *   front        a log index up to which no record is left. Searches of the delete log begin after it
- *   job          deletes the selected messages of a slot in many steps. It has a row of its own
- *   purge        to remove the bytes of deleted messages from all files of a node
- *   erasure      a delete, an edit or a delete job whose client has asked for a purge at once
- *   certificate  a signed statement that all nodes have purged a job or an erasure. It needs the *proof* of that,
- *                which the slot records
- *   install      the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
- *                sends all rows, and a *delta* only the changed ones
- *   prefetch     reads rows on another thread, so that the node's event loop (the *loop*) need not wait for the
- *                disk. reads_are_ready starts one if it is needed, and then returns false */
+ * A record is *old* if it is older than delete_log_retention_ms. One that is dated in the future, because clocks were
+ * ahead, is old once a later record is. */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -147,11 +135,8 @@ static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; make_plan reports the error */
 }
 
-/* Has a background thread find where the delete log begins (its front), once each time this node becomes the slot's
- * leader. Returns true when front->index can be used, and false if the caller must try again later.
- *
- * Removed records leave tombstones in RocksDB. A read from index 0 would have to step over all of them, which can take
- * too long for the event loop. So the loop's reads begin after front->index. */
+/* Has a background thread find the front of the delete log, once each time this node becomes the slot's leader. Returns
+ * true when front->index can be used, and false if the caller must try again later. */
 static bool prepare_front(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
@@ -236,8 +221,7 @@ static enum err find_old_before(struct node *node, slot_id slot, raft_index fron
 static enum err raise_past_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
                                raft_index *ret_last_old)
 {
-    /* A record that was written while the clocks were ahead can be dated in the future. Such a record counts as old if
-     * an old record follows it in the log. old_before is the log index of an old record, or 0.
+    /* old_before is the log index of an old record, or 0.
      *
      * An error of find_old_before is returned only at the end. The caller then discards the plan. */
     raft_index old_before;
@@ -351,8 +335,8 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
 }
 
 /* Step 4: a delete job runs in every slot, and its certificate needs the job's row from each of them. So this slot must
- * keep an old job until a *poll* of all slots (job_poll.c) has shown that none still needs it. Lowers the plan's floor
- * of requested deletes to just below the first job that must stay. */
+ * keep an old job until a poll of all slots (job_poll.c) has shown that none still needs it. Lowers the plan's floor of
+ * requested deletes to just below the first job that must stay. */
 static enum err keep_for_other_slots(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
 {
     raft_index current_floor = plan->requested_floor_before, planned_floor = plan->requested_floor_after;
@@ -520,8 +504,8 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
         find_old_before(node, slot, front, retention_cutoff_ms, &old_before) != OK)
         return;
 
-    /* Read the old records, as step 1 does. A wrong clock may have dated a record in the future. Such a record is old
-     * too if it comes before old_before, which is the index of a record with an old date. */
+    /* Read the old records, as step 1 does. A record that is dated in the future is old too if it comes before
+     * old_before. */
     struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, /* channel */ NULL, front + 1, UINT64_MAX);
     raft_index last_record = 0;
     for (uint64_t bytes = 0; bytes < WORK_FLOOR_BYTES && store_iter_next(iter);) {
@@ -555,7 +539,7 @@ void delete_log_each_second(struct group *group)
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
     if (group->role != RAFT_LEADER) {
-        /* blocked_by tells the metrics why old records are not removed yet. Only the leader reports that. */
+        /* Only the leader reports a delay. */
         upkeep->delete_log.blocked_by = NULL;
         return;
     }
@@ -573,7 +557,7 @@ void delete_log_each_second(struct group *group)
     upkeep->collected_ms = node->now_ms;
     struct collection_plan plan;
     if (!make_plan(group, /* force */ false, &plan)) {
-        owed_set(&upkeep->delete_log, node->now_ms, "damaged"); /* tells the metrics why the removal is late */
+        owed_set(&upkeep->delete_log, node->now_ms, "damaged");
         return;
     }
 
@@ -630,7 +614,6 @@ static void collect_for_call(struct group *group, struct node_call *call)
 
 void delete_log_collect(struct group *group, struct node_call *call)
 {
-    /* A node that does not lead the slot only passes the call on. */
     if (!route_to_leader(group, call))
         collect_for_call(group, call);
 }

@@ -5,7 +5,7 @@
  *
  * The leader keeps a schedule in memory: a heap of the channels that are due within AHEAD_MS. A background thread
  * checks the channels that are due, and returns the commands to propose and each channel's next due time. One such
- * background job, for at most STEP_CHANNELS due channels of one slot, is called a step. The state machine reports
+ * background task, for at most STEP_CHANNELS due channels of one slot, is called a step. The state machine reports
  * changes that make a channel due earlier (msg_take_due).
  *
  * A scan checks all channels of a slot, over many steps, to fill the schedule. It runs in four cases: the node has
@@ -20,20 +20,7 @@
  * second.
  *
  * A channel is checked at most once a second, however busy it is. Exception: if a check leaves work undone, the channel
- * keeps its old due time. So it is checked again at once, and the metrics show how late the work is.
- *
- * Terms:
- *   slot          a shard of the channels, with its own Raft log and leader. struct group is this node's state for
- *                 one slot
- *   loop          the thread that runs the node's event loop. A *turn* is one iteration of it
- *   propose       to append a command to the Raft log as the leader. Every replica *applies* it once it is committed
- *   due           said of a channel that may have expired messages by now. MSG_NEVER is the due time of one that
- *                 never will
- *   ttl           the time to live of a single message
- *   cluster time  the wall-clock time on which a majority of the nodes agrees (node_time_ms). node->now_ms is
- *                 monotonic time
- *   halted        said of a replica that applies nothing more, because a committed entry needs a damaged row
- *   undecided     said of a slot whose replicas differ, while no majority of them agrees */
+ * keeps its old due time. So it is checked again at once, and the metrics show how late the work is. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -146,7 +133,7 @@ static void remove_from_heap(struct schedule *schedule, struct scheduled_channel
     item->is_in_heap = false;
 }
 
-/* Returns about how much memory an item takes, with its places in the map and the heap. */
+/* Returns about how much memory an item takes, with its share of the map and the heap. */
 static uint64_t item_bytes(struct bytes key)
 {
     return 128 + 2 * key.len;
@@ -477,7 +464,6 @@ static void end_restore_wait(struct group *group)
     if (!group->awaits_expiry_after_restore)
         return;
 
-    /* An empty value clears the stored mark that the slot was restored. */
     group->awaits_expiry_after_restore = false;
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
 
@@ -568,8 +554,7 @@ static bool begin_step(struct group *group)
         schedule_restart(expiry, schedule, group->term, cluster_ms);
     begin_scan_if_due(schedule, cluster_ms);
 
-    /* A restored backup can contain messages that have since expired, so reads wait after a restore. Once those
-     * messages are deleted, let the reads continue. */
+    /* Reads wait after a restore, until the messages that have expired since the backup are deleted. */
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
     if (!is_scanning && is_backlog_deleted(group))
         end_restore_wait(group);
@@ -620,7 +605,7 @@ void expiry_turn(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
 
-    /* Read the cluster time. Then reschedule the channels that newly applied commands have made due earlier. */
+    /* Reschedule the channels that newly applied commands have made due earlier. */
     update_time(node);
     msg_take_due(node->msg, on_due_earlier, node);
 
@@ -674,8 +659,8 @@ void expiry_each_second(struct node *node)
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGE_RETRY_MS)
             owed_set(&schedule->blocked, node->now_ms, NULL);
 
-        /* After a restore from a backup, reads wait until this node has deleted the messages that have expired since
-         * the backup. End that wait if it could last forever: another voter may lead the slot, or expiry is blocked. */
+        /* End the wait of reads after a restore if it could last forever: another voter may lead the slot, or expiry is
+         * blocked. */
         if (!group_is_only_voter(group) || schedule->blocked.blocked_by != NULL)
             end_restore_wait(group);
     }
@@ -683,8 +668,7 @@ void expiry_each_second(struct node *node)
     expiry->may_have_work = true;
 }
 
-/* For the metrics: reports how late expiry is in a slot that this node leads, and what it waits for. Each call of
- * overdue_offer* offers one delay, and *ret keeps the longest. */
+/* For the metrics: reports how late expiry is in a slot that this node leads, and what it waits for. */
 void expiry_offer(const struct group *group, struct node_metrics *ret)
 {
     const struct schedule *schedule = schedule_of(group);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the rows that RocksDB has in memory to tables (SST files), on a background thread, when there are enough for a
- * table. This is called a *flush*. It keeps RocksDB's write-ahead log short.
+/* Flushes the memtables on a background thread, when they have enough rows for a table. That keeps RocksDB's
+ * write-ahead log short.
  *
  * RocksDB would flush by itself a little later. But it would flush only one column family, which frees no file of
  * the write-ahead log. And it would not check that the table fits on the disk: after a failed flush, all writes

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides when the rows that describe an old delete job may be removed. Each slot has one such row, and the job's
- * certificate is built from all of them. So no slot may remove its row while any slot still *awaits* the job. A slot
+ * certificate is built from all of them. So no slot may remove its row while any slot still awaits the job. A slot
  * awaits a job until the purge in that slot is proven, and a client has had time to fetch the certificate.
  *
  * A *poll* asks all slots, one after the other, with linearizable reads. One poll serves all slots that this node
@@ -8,15 +8,11 @@
  * answers with the earliest and the latest job that it awaits. The result is one period that includes all these start
  * times. So no slot awaits a job that began outside this period.
  *
- * The result says nothing about jobs that begin after a slot has answered. So a poll *covers* (is used for) only the
- * jobs that were already old when the poll began. For these jobs, the result never expires.
+ * The result says nothing about jobs that begin after a slot has answered. So a poll covers only the jobs that were
+ * already old when the poll began. For these jobs, the result never expires.
  *
  * Nothing is stored. After a restart or a change of leader, jobs stay until a poll covers them. While any slot does not
- * answer, the poll does not end.
- *
- * Terms: A *slot* is a shard of the channels; node->groups has one item for each. A *delete job* deletes messages in
- * all slots. Its *purge* removes their bytes from the files, and is *proven* once the slot's log says that all nodes
- * have done so. Its *certificate* is a signed document that states this. */
+ * answer, the poll does not end. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -86,9 +82,8 @@ static void end_poll(struct job_poll *poll)
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         struct polled_jobs *jobs = &poll->slots[slot];
 
-        /* in_running_poll and in_last_poll are log indexes: a poll covers the slot's jobs that last changed at or
-         * before its index. If this poll reaches further than the previous poll, more jobs may now be removable. Let
-         * the slot check that without waiting for its next periodic check. */
+        /* If this poll reaches further than the previous poll, more jobs may now be removable. Let the slot check that
+         * without waiting for its next periodic check. */
         if (jobs->in_running_poll > jobs->in_last_poll)
             delete_log_check_soon(&node->groups[slot]);
         jobs->in_last_poll = jobs->in_running_poll;
@@ -165,7 +160,7 @@ static void ask_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
 
-    /* The query returns the jobs whose two-part sort key is less than `below`. The highest key excludes no job. */
+    /* The query returns the jobs whose sort key is less than `below`. The highest key excludes no job. */
     poll->query = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
         .jobs = {.slot = poll->asked_slot, .list = MSG_JOBS_AWAITED, .below = {UINT64_MAX, UINT64_MAX}}};

@@ -14,14 +14,7 @@
  * of its entries. One compaction removes at most NODE_COMPACT_MAX_ENTRIES, as part of a batch that is written
  * anyway.
  *
- * Terms:
- *   slot        a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
- *               slot
- *   compaction  here, the removal of the oldest entries of a Raft log
- *   base        group->base, the entry before the first one that the log still has
- *   install     the copying of a slot's rows to a replica that cannot catch up from the Raft log. The sender keeps
- *               the entries that the receiver will need afterwards
- *   Raft core   the Raft algorithm of one slot (group->raft). It does no I/O */
+ * A compaction is here the removal of the oldest entries of a Raft log, not one of RocksDB. */
 #include <stdio.h>
 
 #include "base/alloc.h"
@@ -192,8 +185,7 @@ static raft_index required_by_size(const struct group *group)
     return through;
 }
 
-/* Returns the index through which the options want the log to be removed. time_ms is the current wall-clock time of
- * the cluster. */
+/* Returns the index through which the options want the log to be removed. */
 static raft_index target_by_options(const struct group *group, uint64_t time_ms)
 {
     const struct node_options *options = &group->node->options;
@@ -226,8 +218,8 @@ static raft_index limit_to_removable(const struct group *group, raft_index to, c
     return to;
 }
 
-/* Ends the installs that this node sends and that keep the log from being compacted, once the log is twice as large
- * as log_max_bytes. sender_pinned_index returns UINT64_MAX if no install needs entries. */
+/* Ends the installs that this node sends and that keep the log from being compacted, once the log is twice as large as
+ * log_max_bytes. */
 static void end_installs_if_log_too_large(struct group *group)
 {
     uint64_t max_bytes = group->node->options.log_max_bytes;
@@ -465,7 +457,7 @@ void group_log_compacted(struct group *group, raft_index to)
     FAILPOINT("compact.done");
 
     upkeep->compacting_index = 0;
-    upkeep->raft_log.blocked_by = NULL; /* the metrics stop reporting this log's compaction as overdue */
+    upkeep->raft_log.blocked_by = NULL;
 
     subtract_compacted_bytes(group, to);
     group->base = (struct raft_pos){raft_term_at(group->raft, to), to};
@@ -476,7 +468,7 @@ void group_log_compacted(struct group *group, raft_index to)
     tail_evict(&group->tail, to);
     group->node->tail_bytes -= before - group->tail.bytes;
 
-    group_mark_dirty(group); /* required after each event for the Raft core, here raft_compacted */
+    group_mark_dirty(group);
     group_mark_stats_stale(group);
 
     /* Continue the explicit requests to shorten the log (NODE_CALL_COMPACT) that have waited for this compaction. */
@@ -542,7 +534,7 @@ void group_log_compact(struct group *group, struct node_call *call)
 
     /* A node knows the slot's members if it has a replica, or still leads a slot that is no longer assigned to it. */
     if (atomic_load(&group->holds) || group->role == RAFT_LEADER) {
-        fan_out(group, call, /* on_all */ NULL); /* sends a part to each member, and ends the call with their answers */
+        fan_out(group, call, /* on_all */ NULL);
         return;
     }
 

@@ -2,13 +2,7 @@
 /* Copies the retention rules and legal holds from slot 0, which has the authoritative version, to all other slots.
  * The request that changes the rules also sends copies, but it can fail or end before it has reached every slot. So
  * the leader of slot 0 keeps sending copies until every slot has applied one. A slot ignores a copy that is not
- * newer than its own.
- *
- * Terms:
- *   slot   a shard of the channels, with its own Raft log and leader
- *   rules  limits on the age, number or size of messages, and legal holds, which forbid deletes. Each change raises
- *          their *revision*
- *   call   an asynchronous operation (struct node_call), which may be carried out by another node */
+ * newer than its own. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

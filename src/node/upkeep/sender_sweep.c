@@ -1,25 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes, in the background, the names of users who have no message left in a channel. The store has a row for each
- * user who has written in a channel, and that row outlives the user's messages. This file schedules the search for such
- * rows, and proposes the DROP_SENDERS commands that remove them (msg/apply/senders.c).
+/* Removes, in the background, the names of users who have no message left in a channel. This file schedules the search
+ * for their user rows, and proposes the DROP_SENDERS commands that remove them (msg/apply/senders.c).
  *
- * Time is divided into *periods*, whose length is the option erasure.deadline. The leader of a slot sweeps the slot
- * once in each period. A node sweeps one slot at a time, in short steps that take turns with other background deletes.
- * A sweep that is interrupted begins again.
+ * Time is divided into periods, whose length is the option erasure.deadline. The leader of a slot sweeps the slot once
+ * in each period. A node sweeps one slot at a time, in short steps that take turns with other background deletes. A
+ * sweep that is interrupted begins again.
  *
  * A DROP_SENDERS command contains names, and is stored in the Raft log. Suppose that a sweep reads a name, and a
  * DELETE_JOB or FORGET entry then erases that name. The sweep's command would write the name to disk again, while the
  * cluster reports it as erased. So a command is proposed only if its rows were read after the last such entry in the
- * leader's log was applied. Otherwise the step is repeated.
- *
- * Terms:
- *   slot       a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
- *              slot
- *   sweep      one search of a whole slot for such names. sweep->search is NULL while none is running
- *   step       a part of a sweep that a background thread does at a time. It finds at most one DROP_SENDERS command
- *   propose    to append a command to the Raft log as the leader. Every replica *applies* it once it is committed
- *   halted     said of a replica that applies nothing more, because a committed entry needs a damaged row
- *   undecided  said of a slot whose replicas differ, while no majority of them agrees */
+ * leader's log was applied. Otherwise the step is repeated. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -84,8 +74,7 @@ static void end_sweep(struct sender_sweep *sweep)
 
 /* ---- which slot is due ----------------------------------------------------------------------- */
 
-/* Returns the number of the slot's current period. Time is divided into periods of erasure.deadline, and a slot is
- * swept once in each. A random shift for each slot keeps the slots from being due together. */
+/* Returns the number of the slot's current period. */
 static uint64_t current_period(const struct node *node, const struct swept_slot *slot)
 {
     uint64_t length_ms = MAX(node->options.erase_deadline_ms, 1);

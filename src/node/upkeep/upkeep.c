@@ -2,10 +2,8 @@
 /* Creates the state of the maintenance tasks, and runs them once a second. upkeep.h has the overview.
  *
  * This file also checks the commands that the tasks want to add to a Raft log, such as deletes of expired messages. A
- * command that needs a damaged database row blocks the log until another replica has repaired the row. If this node is
- * the slot's only voter, no repair would come, so the check refuses the command.
- *
- * Terms: A *slot* is a shard of the channels, with its own Raft log. A *group* is this node's state for one slot. */
+ * command that needs a damaged row blocks the log until another replica has repaired the row. If this node is the
+ * slot's only voter, no repair would come, so the check refuses the command. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -110,7 +108,6 @@ void upkeep_each_second(struct node *node)
 
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
 {
-    /* Each call "offers" the delay of one task: *ret takes the delay if it is the longest of its kind so far. */
     consumer_lag_offer(node, ret); /* deletes that a reader of the change feed has not confirmed */
     rule_copies_offer(node, ret);  /* slots that lack the newest retention rules */
     job_poll_offer(node, ret);     /* old delete jobs that cannot be removed, because a slot does not answer */

@@ -22,7 +22,7 @@ struct store_batch;
 struct upkeep;
 
 struct upkeep *upkeep_new(uint32_t slots_count);
-void upkeep_free(struct upkeep *upkeep); /* all its background jobs must have ended */
+void upkeep_free(struct upkeep *upkeep); /* all its background tasks must have ended */
 void upkeep_each_second(struct node *node);
 /* Reports the maintenance that is late to *ret, which keeps the most overdue item of each kind (health/overdue.h). */
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret);
@@ -44,8 +44,8 @@ void flush_tick(struct node *node); /* starts a flush in the background if one i
 
 /* ---- the Raft log of this replica ------------------------------------------------------------ */
 /* Carries out an operator's NODE_CALL_COMPACT: every member of the slot removes applied entries from its Raft log. This
- * function first gets the operator's call, and sends a request (a *part*) to each member. It is then called on each
- * member with that part. */
+ * function first gets the operator's call, and sends a part of it to each member. It is then called on each member with
+ * that part. */
 void group_log_compact(struct group *group, struct node_call *call);
 void group_log_appended(struct group *group, uint64_t bytes); /* adds a new entry's payload to the size of the log */
 /* Finishes a compaction: drops the entries through `to` from memory. Call it when their removal has been written. */
