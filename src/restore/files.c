@@ -3,11 +3,7 @@
  *
  * The result is built in the subdirectory STORE_UNFINISHED of the data directory, and then moved up. The data
  * directory itself is never renamed, so it can be the root of a volume. A node refuses to start while that
- * subdirectory exists.
- *
- * Terms: A source is a backup file or the data directory of a stopped node. A folder of backups is a directory with
- * files named *.full and *.diff. The scratch store is a temporary one, in which the Raft log of a source is applied.
- * A site (struct site) is the data directory that the restore creates. */
+ * subdirectory exists. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -74,7 +70,6 @@ static enum err check_unused(const char *dir, struct why *why)
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     bool is_used = false;
     if (fd >= 0) {
-        /* F_GETLK takes no lock. It changes the type to F_UNLCK if no other process holds one. */
         is_used = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
         (void)close(fd);
     }
@@ -160,8 +155,8 @@ static void warn_left_out(const struct restore_sources *sources, const char *pat
     buf_done(&text);
 }
 
-/* Checks that a backup file is worth reading, and rewinds it. A backup has one section for each slot (shard), and each
- * section begins with a header. The file must be a regular one, with at least one intact header. */
+/* Checks that a backup file is worth reading, and rewinds it. The file must be a regular one, with at least one intact
+ * BEGIN frame. */
 static enum err check_usable(int fd, struct why *why)
 {
     struct stat status;
@@ -172,8 +167,8 @@ static enum err check_usable(int fd, struct why *why)
     struct backup_frame frame;
     enum err err = backup_read(reader, fd, &frame, why);
     if (is_damage(err)) {
-        /* The first header is damaged, so skip ahead to the next intact one. Each header has the cluster's number of
-         * slots. So if the reader knows that number afterwards, it has found a header. */
+        /* The first BEGIN frame is damaged, so skip ahead to the next intact one. Each has the cluster's number of
+         * slots. So if the reader knows that number afterwards, it has found one. */
         enum err skip_err = backup_skip_damage(reader, fd, /* why */ NULL);
         bool has_found_header = backup_reader_state(reader)->head.slot_count > 0;
         if (skip_err == OK && has_found_header)
@@ -369,7 +364,7 @@ static enum err create_store(const struct site *site, const char *dir, struct st
     options.cluster_id = site->plan->cluster_id;
     options.slot_count = site->plan->slot_count;
     options.node_id = site->target->node_id;
-    options.new_incarnation = site->target->incarnation; /* the id of the new data directory */
+    options.new_incarnation = site->target->incarnation;
 
     enum err err = file_disk_of(site->dir, &disk, why);
     if (err == OK && disk.free_bytes < FREE_MIN_BYTES) /* RocksDB can abort if it cannot create its first files */

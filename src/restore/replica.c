@@ -1,15 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lets a restore use the data directory of a stopped node as if it were a backup. For one slot at a time, this file
- * finds out how recent the data is, and reads its database rows.
+ * finds out how recent the data is, and reads its rows.
  *
  * The rows on disk can be older than the Raft log, and the directory must not change. So the rows are copied to
- * a scratch store, and the log is applied there.
- *
- * Terms: A replica is a node's copy of one slot (shard). A slot value is a small row about the whole slot. An
- * install copies a slot from one node to another: a msg_source reads its rows in chunks, and a msg_sink writes them.
- * A marker row shows that an install has begun and not ended, or that the replica was removed. A replica is
- * quarantined if its node has found wrong rows in it. The promise file records what the node has acknowledged. A
- * struct msg is the state machine, which applies log entries to the rows. */
+ * a scratch store, and the log is applied there. */
 #include "restore/replica.h"
 
 #include "msg/install.h"
@@ -204,8 +198,8 @@ static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows
     return err;
 }
 
-/* Copies all rows of a slot from source to sink, in the chunks that a full install sends between nodes. Sets
- * *ret_end to the digest and the counts that msg_sink_finish needs. */
+/* Copies all rows of a slot to the sink, in the chunks that a full install sends between nodes. Sets *ret_end to the
+ * digest and the counts that msg_sink_finish needs. */
 static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, struct chunk_end *ret_end,
                             struct why *why)
 {

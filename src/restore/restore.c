@@ -1,14 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A restore builds the data directory of a new cluster from backups, or from the data of stopped nodes. This file
- * examines these sources and makes a plan. After slot.c has written the data of each slot, this file checks the result
- * and turns it into a new cluster.
- *
- * Terms: A source is a backup file or the data directory of a stopped node. The plan says, before anything is
- * written, which cluster the sources are from, which slots they lack, and how recent they are. A replica is the copy
- * of one slot (shard) in a data directory. For each slot, the newest usable source decides which messages exist; the
- * slot is outdated if a newer source was damaged. known_ms is the time before which a source has every acknowledged
- * write. The digest is a hash of all rows of a slot. An undo is a restore that takes back deletes. To purge is to
- * remove the bytes of removed rows from the store's files. */
+/* Examines the sources of a restore, and makes a plan. After slot.c has written the data of each slot, this file checks
+ * the result and turns it into a new cluster. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -102,9 +94,8 @@ static enum err begin_file(struct restore *restore, const struct restore_source 
     return err == OK ? check_source_cluster(restore, source, &file->state->head, why) : err;
 }
 
-/* Reads the cluster's feature level (the version of the formats that it may use) from a data directory. The level is a
- * field of the member table, the list of the cluster's nodes. If that table was never changed, it is not stored, and
- * *ret is left unchanged. `value` provides the memory for the read. */
+/* Reads the cluster's feature level from a data directory. The level is a field of the member table. If that table was
+ * never changed, it is not stored, and *ret is left unchanged. `value` provides the memory for the read. */
 static enum err read_feature_level(struct store *store, struct store_value *value, uint32_t *ret, struct why *why)
 {
     struct bytes bytes = BYTES_NONE;
@@ -580,8 +571,8 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
         err = fill_slot(&fill, &jobs_known_ms[restore->slot], why);
 
-        /* The operator may have asked for a legal hold, which protects messages from deletion. Slot 0 has the
-         * existing holds. Check now that the new one can be added, instead of failing after all slots are written. */
+        /* The operator may have asked for a legal hold. Slot 0 has the existing holds. Check now that the new one can
+         * be added, instead of failing after all slots are written. */
         if (err == OK && restore->slot == 0)
             err = msg_spread_check_hold(stores->result, options->hold, why);
     }
@@ -594,8 +585,8 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     if (err == OK)
         err = msg_spread(stores->result, jobs_known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 
-    /* If an undo has brought messages back ("returned" them), report the channels in which they would expire at once.
-     * Then show the report to the caller, who can stop the restore by returning an error. */
+    /* If an undo has brought messages back, report the channels in which they would expire at once. Then show the
+     * report to the caller, who can stop the restore by returning an error. */
     if (err == OK && ret->returned_to_count > 0)
         err = mark_expiring_channels(&fill, why);
     if (err == OK && options->on_report != NULL)

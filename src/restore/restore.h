@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the data directory of a new cluster of one node from sources: full and differential backups, and the data
- * directories of stopped nodes. For each slot, the newest source decides what exists, and any source may supply a
- * message. README.md has the rules. The sources are not changed, and files are read once from start to end, so they can
- * be pipes.
+/* Builds the data directory of a new cluster of one node from backups, and from the data directories of stopped nodes.
+ * README.md has the rules. The sources are not changed, and files are read once from start to end, so they can be
+ * pipes.
  *
  * Call restore_add_sources for each path, then restore_begin, restore_plan (to show it to the user), restore_into,
  * restore_free and restore_sources_done.
@@ -92,7 +91,7 @@ struct restore_target {
     uint64_t seq_margin;             /* sequence numbers that each channel skips, to avoid reuse; 1 to 2^61 - 1 */
 };
 
-/* A slot whose newest source is damaged, so that an older one has decided. */
+/* An *outdated* slot: its newest source is damaged, so that an older one has decided. */
 struct restore_outdated_slot {
     uint32_t slot;
     uint64_t known_ms;

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/restore: the state that its files share. Not thread-safe.
- *
- * A source is a backup file or a data directory. "Damage" is an error that costs only one slot of one source. */
+/* Private header of src/restore: the state that its files share. Not thread-safe. */
 #ifndef RESTORE_RESTORING_H
 #define RESTORE_RESTORING_H
 
@@ -42,7 +40,7 @@ struct fill {
     struct store_purge slots_to_purge; /* slots whose rows were written and then discarded; purged at the end */
 };
 
-/* Whether an error of a file's frames or rows concerns only the slot in which it was found. */
+/* Whether an error of a file's frames or rows is *damage*: it concerns only the slot in which it was found. */
 static inline bool is_damage(enum err err)
 {
     return err == ERR_CORRUPT || err == ERR_BAD_FORMAT;

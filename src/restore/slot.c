@@ -1,17 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Restores one slot (a shard of the data) from backup files and old data directories. This file reads these sources,
- * the newest first, skips their damaged parts, and passes their rows to a merge (msg/backup.h).
+/* Restores one slot from its sources. This file reads them, the newest first, skips their damaged parts, and passes
+ * their rows to a merge (msg/backup.h).
  *
  * All files advance together, one slot at a time. A slot's BEGIN frame has its Raft log position, so the sources can be
  * ordered by age before any rows are read. A file may be a pipe, which can be read only once. So the slot is read from
- * one source at a time: if the newest source breaks off, the others are still unread, and the slot can start over.
- *
- * Terms: A source is a backup file, or a replica: the copy of the slot in a data directory. The merge builds the new
- * slot from them. The first usable source decides which messages exist; older ones only supply what it lacks. The
- * catalog is the rows before the messages, which say what exists. An attempt is the frames of a file from one BEGIN
- * frame of the slot on; a file has several if its download was interrupted, and only the last can be complete. A
- * differential backup leaves out what is older than its log index `since`. An undo is a restore that takes back
- * deletes. */
+ * one source at a time: if the newest source breaks off, the others are still unread, and the slot can start over. */
 #include "base/alloc.h"
 #include "restore/restoring.h"
 
@@ -22,7 +15,7 @@ struct version {
     uint64_t known_ms;
 };
 
-/* The working state of fill_slot. The *deciding* source is the newest usable one: it says which messages exist. */
+/* The working state of fill_slot. */
 struct slot_fill {
     struct fill *fill;
     struct restore *restore;
@@ -204,8 +197,8 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
 
 /* ---- a file ---------------------------------------------------------------------------------------- */
 
-/* The frames of a file from one BEGIN frame on, and how they have ended. A file can have several such attempts at
- * one slot, if its download was interrupted. */
+/* An *attempt*: the frames of a file from one BEGIN frame on, and how they have ended. A file can have several at one
+ * slot, if its download was interrupted. Only the last can be complete. */
 struct slot_attempt {
     struct version version; /* this and `since` are from its BEGIN frame */
     uint64_t since;
@@ -233,9 +226,9 @@ static enum err merge_frame_rows(struct slot_fill *slot, struct file *file, cons
     return OK;
 }
 
-/* Reads one copy of the slot (an attempt) from a backup file, and stops after the next valid BEGIN frame or at the end
- * of the file. Passes the rows to the merge if attempt->feeds_merge is set. Records in `attempt` whether the copy has
- * its END frame, and the counts in that frame. The BEGIN frame of this copy has been read before the call. */
+/* Reads one attempt from a backup file, and stops after the next valid BEGIN frame or at the end of the file. Passes
+ * the rows to the merge if attempt->feeds_merge is set. Records in `attempt` whether it has its END frame, and the
+ * counts in that frame. Its BEGIN frame has been read before the call. */
 static enum err read_frames(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
 {
     struct backup_frame frame;
@@ -461,11 +454,8 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     if (replica->source != NULL) {
         slot->unread_replica = replica;
 
-        /* Decide how much of the replica's Raft log to apply. If a backup file is from a later term, a new leader may
-         * have overwritten the replica's uncommitted entries, so those are left out. */
         slot->replica_end = usable_log_end(replica, newest_unread_file(slot));
 
-        /* The log of the restored slot must begin above the log positions of all sources. */
         raise_highest_pos(slot, replica->last);
     }
 
@@ -506,15 +496,13 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     uint64_t known_ms = MAX(slot->deciding.known_ms, slot->restore->plan.cluster.began_ms);
     report->messages += result->messages;
     report->channels += result->channels;
-    report->undone += result->undone;     /* messages whose delete was to be undone */
-    report->returned += result->returned; /* those of them that are back */
-    if (result->lacks_old_records)        /* no source had the delete records that a differential backup left out */
+    report->undone += result->undone;
+    report->returned += result->returned;
+    if (result->lacks_old_records) /* no source had the delete records that a differential backup left out */
         ranges_add(&report->without_old_records, slot->slot, slot->slot);
 
-    /* report->known_ms is the time up to which the whole restore is complete: the lowest known_ms of the slots. Two
-     * kinds of slots are left out of this minimum, and listed separately. An empty slot had no usable source. An
-     * outdated slot was restored from an older source, because a newer source (by log position or by time) was
-     * damaged. */
+    /* report->known_ms is the time up to which the whole restore is complete: the lowest known_ms of the slots. Empty
+     * and outdated slots are left out of this minimum, and listed separately. */
     bool was_newest_damaged =
         pos_is_newer(slot->newest_damaged.pos, slot->deciding.pos) || slot->newest_damaged.known_ms > known_ms;
     if (!slot->has_deciding_source) {
