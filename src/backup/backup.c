@@ -1,12 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes and reads the format of a backup file, which is a sequence of frames. The checksum of a frame is seeded with
  * the checksum of the previous frame of the same slot, so a reader also detects frames that are missing, repeated or
- * out of order.
- *
- * Terms: A backup has the slots (shards) of a cluster in ascending order, each as a BEGIN frame, ROWS frames and an END
- * frame. A writer that gives up sends a FAILURE frame. A frame is a header, a body and a checksum. The mark
- * (FRAME_MARK) is the five bytes with which every header begins: MAGIC and the version. The head is the body of a BEGIN
- * frame. A reader accepts a frame when it has checked it and moved past it. */
+ * out of order. */
 #include "backup/backup.h"
 
 #include <errno.h>
@@ -19,7 +14,7 @@
 #include "base/alloc.h"
 
 #define MAGIC "LSNP"
-#define FRAME_MARK MAGIC "\1" /* with the version: how every frame begins */
+#define FRAME_MARK MAGIC "\1" /* the *mark*: MAGIC and the version, with which every frame begins */
 
 enum {
     VERSION = 1,
@@ -37,8 +32,7 @@ enum {
 };
 #define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
 
-/* Encodes or decodes the body of a BEGIN frame, depending on the direction of the codec. The last argument of
- * codec_u32 and codec_u64 is the highest value that decoding accepts. */
+/* Encodes or decodes the body of a BEGIN frame. */
 static void head_fields(struct codec *codec, struct backup_head *head)
 {
     codec_bool(codec, &head->is_differential);
@@ -54,11 +48,11 @@ static void head_fields(struct codec *codec, struct backup_head *head)
      * be 0. */
     codec_u64(codec, &head->since, head->is_differential ? head->index : 0);
 
-    codec_u64(codec, &head->known_ms, TIME_MAX_MS); /* the rows have all writes acknowledged before this time */
+    codec_u64(codec, &head->known_ms, TIME_MAX_MS);
     codec_check(codec, head->slot < head->slot_count && head->cluster_id[0] != '\0');
 }
 
-/* Encodes or decodes the body of an END frame, depending on the direction of the codec. */
+/* Encodes or decodes the body of an END frame. */
 static void counts_fields(struct codec *codec, struct backup_counts *counts)
 {
     CODEC_NUMBERS(codec, &counts->messages, &counts->channels, &counts->hash);
@@ -178,7 +172,6 @@ void backup_write_rows(struct backup_writer *writer, struct bytes rows, struct b
     assert(!ZSTD_isError(len) && "out of memory");
     out->len -= bound - len;
 
-    /* The body may contain FRAME_MARK. A reader that searches a damaged file must not mistake it for a header. */
     escape_marks(out, start + HEADER_BYTES);
     end_frame(writer, BACKUP_ROWS, start, out);
 }
@@ -398,7 +391,6 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
     if (err != OK)
         return err;
 
-    /* The frame is valid: return it, and move past it. */
     *ret = (struct backup_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES), counts};
     reader->checksum = checksum;
     reader->input_offset += ret->encoded.len;
@@ -572,7 +564,6 @@ static struct bytes unescape_marks(struct backup_reader *reader, struct bytes bo
 enum err backup_rows(struct backup_reader *reader, const struct backup_frame *frame, struct bytes *ret, struct why *why)
 {
     assert(frame->kind == BACKUP_ROWS);
-    /* Remove the zero bytes that the writer has inserted into the compressed rows (escape_marks). */
     struct bytes body = unescape_marks(reader, body_of(frame->encoded));
 
     /* Zstandard reports an error as a huge size, so the limit refuses that too. */

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The file format of full and differential backups. README.md describes the bytes.
  *
- * A backup has all slots of a cluster in ascending order. Each slot is a BEGIN frame, ROWS frames and an END frame. If
- * the download of a slot was interrupted, the slot begins again with a new BEGIN frame, and its earlier frames do not
- * count. The END of the last slot ends the file. src/msg/backup.h makes and interprets the rows.
+ * src/msg/backup.h makes and interprets the rows.
  * Thread: a writer or reader is used by one thread at a time. */
 #ifndef BACKUP_BACKUP_H
 #define BACKUP_BACKUP_H
