@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The canonical form of JSON (RFC 8785): the one way to write a value, with sorted names, no white space, and fixed
- * escapes. Signatures are made over that form. Only some values are supported: names in ASCII, and whole numbers
- * from 0 to 2^53 - 1. The section numbers below are those of the RFC. */
+/* Implements canonical.h. The section numbers below are those of RFC 8785. */
 #include "certificate/canonical.h"
 
 #include <stdlib.h>

@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Certificates of erasure: signed JSON documents in which a majority of replicas state that no file of the cluster
- * contains deleted messages: those of one delete, or all that one job deleted. The format is defined in
- * docs/guides/check-a-certificate.md. Thread: any.
- *
- * Terms: A member is a node of the cluster. A slot is a shard, and its voters are the replicas that count for its
- * majority. A job deletes the messages of some users or channels in all slots. To purge is to remove the bytes of
- * deleted messages from a node's files. The issuer is the node that collects the members' statements into a
- * document. */
+/* Writes, signs and verifies certificates of erasure. The format is defined in docs/guides/check-a-certificate.md.
+ * Thread: any. */
 #ifndef CERTIFICATE_CERTIFICATE_H
 #define CERTIFICATE_CERTIFICATE_H
 
@@ -95,7 +89,7 @@ struct certificate_statement {
     uint32_t removed_count;
 };
 
-/* A statement with the member's signature. */
+/* A *part*: a statement with the member's signature. */
 struct certificate_part {
     struct certificate_statement statement;
     uint8_t public_key[CERTIFICATE_KEY_BYTES];
@@ -137,7 +131,7 @@ struct certificate_total {
     uint32_t purged_nodes_count; /* the number of different nodes in purged_from */
 };
 /* Computes the figures for the whole cluster, such as the number of deleted messages, from the figures that the members
- * state for each slot (shard). */
+ * state for each slot. */
 struct certificate_total certificate_sum(const struct certificate *certificate);
 /* Returns the time of the delete, or of the job's end. Backups that began earlier can contain the messages. */
 uint64_t certificate_deleted_ms(const struct certificate *certificate);

@@ -1,14 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes certificates of erasure: JSON documents in which nodes sign that deleted messages are gone from their files. A
- * document has its fields in the order in which people read them. The signatures cover its canonical form
- * (canonical.h), which does not depend on that order.
+/* Writes certificates of erasure. A document has its fields in the order in which people read them. The signatures
+ * cover its canonical form (canonical.h), which does not depend on that order.
  *
- * Terms: A certificate of erasure says that the messages of one delete, or of one job (a delete of some users' or
- * channels' messages in all slots), are purged: gone from all files. A member is a node. Its statement is what it
- * says about that delete or job, and a part is a statement with its signature. The issuer is the node that collects
- * the parts, and signs the whole document. A consumer is a registered client that copies messages out of the
- * cluster. The put_ functions append to JSON that is open in `out`. In the names jwrite_member_*, "member" means a
- * field of a JSON object. */
+ * The put_ functions append to JSON that is open in `out`. In the names jwrite_member_*, "member" means a field of a
+ * JSON object. */
 #include "certificate/document.h"
 
 #include <inttypes.h>
@@ -155,7 +150,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
         jwrite_member_u64(out, "channel_type", (uint64_t)type_filter_get(job->selection.channel_type));
     jwrite_member_string(out, "channel_prefix", job->selection.channel_prefix);
     jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
-    jwrite_member_bool(out, "block", job->has_blocked); /* whether the job has barred its user from sending */
+    jwrite_member_bool(out, "block", job->has_blocked);
 
     /* The user names and the channel id in the conditions can be personal data, so the certificate omits them.
      * "withheld" only says which of them the job had. For example, "from_uid": true means that it selected by sender. A
@@ -243,7 +238,7 @@ static void append_member(const struct certificate_statement *statement, struct 
 {
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "node", statement->node);
-    jwrite_key(out, "incarnation"); /* the random number of the node's data directory */
+    jwrite_key(out, "incarnation");
     buf_printf(out, "\"%016" PRIx64 "\"", statement->incarnation);
     jwrite_member_text(out, "build", statement->build);
 
@@ -350,13 +345,13 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
     put_sentence(out, job == NULL ? "Backups that began before the delete can have the messages."
                                   : "Backups that began before the job ended can have the messages.");
 
-    /* To "block" a user is to refuse the user's new messages, for which the cluster must keep the name. */
+    /* To refuse a blocked user's new messages, the cluster must keep the name. */
     put_sentence(out, "The name of a user remains while any block of that user exists.");
 
     /* Deleting messages normally leaves the names of their channels in the files. A job with the option forget_channels
-     * also removes the names of empty channels. It finds a user's channels in an index of who has written where, so it
-     * misses a channel whose index entry is already gone. The sentence names the two causes: an earlier job has removed
-     * the entry, or the entry has expired with the history of the user's deleted messages (the delete log). */
+     * also removes the names of empty channels. It finds a user's channels in the index of users, so it misses a
+     * channel whose index entry is already gone. The sentence names the two causes: an earlier job has removed the
+     * entry, or the entry has expired with the records of the user's deletes. */
     if (job != NULL && job->selection.forget_channels)
         put_sentence(out, "The names of channels that still have messages remain, and of those in which the user wrote "
                           "only before an earlier job, or only messages whose deletes have left the delete log.");
@@ -385,8 +380,8 @@ static void put_remains(struct buf *out, const struct certificate_statement *sta
     jwrite_key(out, "remains");
     buf_put_u8(out, '{');
 
-    /* The names of channels normally stay in the files: "all". A job with the option forget_channels removes
-     * ("forgets") the names of the channels that it empties, so only the "not_forgotten" ones remain. */
+    /* The names of channels normally stay in the files: "all". A job with the option forget_channels forgets the
+     * channels that it empties, so only the "not_forgotten" ones remain. */
     jwrite_member_text(out, "channel_names", forgets ? "not_forgotten" : "all");
     put_removed_nodes(out, statement);
     put_remains_in_words(out, statement);

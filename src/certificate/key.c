@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The Ed25519 key with which a node signs certificates of erasure: documents that state that deleted messages have left
- * the cluster's files. Keeps the key in a file in the data directory, converts public keys to and from text, and makes
- * and verifies signatures. */
+/* The Ed25519 key with which a node signs certificates of erasure. Keeps the key in a file in the data directory,
+ * converts public keys to and from text, and makes and verifies signatures. */
 #include "certificate/key.h"
 
 #include <openssl/err.h>

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes the salted hash of the user and channel names that a job selected. A job deletes the messages of some
- * users or channels, and its certificate of erasure contains this hash instead of their names. The salt is a secret
- * random text that goes into the hash, so that no one can confirm a guess of the names without it. */
+/* Computes the salted hash of the user and channel names that a job selected. The job's certificate has this hash
+ * instead of the names. */
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <stdio.h>

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads a certificate of erasure: a JSON document in which nodes state, with their signatures, that deleted messages
- * are gone from their files. This file converts the parsed JSON into a struct certificate.
+/* Converts the parsed JSON of a certificate into a struct certificate.
  *
  * The description of the delete or job is signed by all members, so no single node can forge it. It is read leniently:
  * a missing field becomes 0. The other fields are written by one node alone. Their form is checked strictly, so that a
  * dishonest node cannot add fields with claims of its own.
  *
- * Terms: A certificate of erasure is about one delete, or about one job: a delete of some users' or channels'
- * messages in all slots (shards). A member is a node, and a part is its signed statement. The voters of a slot are
- * the replicas that count for its majority. The get_ functions return a field of a JSON object, or zero or an empty
- * text if the object or the field is missing, or is of another kind. */
+ * The get_ functions return a field of a JSON object, or zero or an empty text if the object or the field is missing,
+ * or is of another kind. */
 #include <string.h>
 
 #include "certificate/document.h"
@@ -167,14 +164,14 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     job->selection.channel_prefix = get_text(object, "channel_prefix"); /* empty if it is withheld */
     job->selection.forget_channels = get_bool(object, "forget_channels");
 
-    /* A document leaves out ("withholds") names of users and channels, which can be personal data. It only says which
-     * kinds of names the job had, and gives a hash of them. */
+    /* A document withholds the names of users and channels, which can be personal data. It only says which kinds of
+     * names the job had, and gives a hash of them. */
     job->selection.withheld = bit_if_withheld(object, "from_uid", SELECTION_FROM_UID) |
                               bit_if_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
                               bit_if_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
     job->selection.names_hash = get_text(object, "names_hash");
 
-    job->has_blocked = get_bool(object, "block"); /* whether the job has barred its user from sending */
+    job->has_blocked = get_bool(object, "block");
     uint64_t slots = 0;
     (void)canonical_get_number(find_field(object, "slot_count"), &slots);
     job->slots_count = (uint32_t)MIN(slots, UINT32_MAX); /* the caller refuses 0 and more than SLOTS_MAX */
@@ -354,7 +351,7 @@ static bool read_part(const struct jvalue *document, const struct jvalue *item, 
     if (!has_kind(find_field(member, "incarnation"), JVALUE_STRING) ||
         !has_kind(find_field(member, "build"), JVALUE_STRING))
         return false;
-    statement->incarnation = get_hex(member, "incarnation"); /* the id of its data directory */
+    statement->incarnation = get_hex(member, "incarnation");
     statement->build = arena_string(arena, get_text(member, "build"));
 
     if (statement->job != NULL)
@@ -385,8 +382,8 @@ static enum err read_parts(const struct jvalue *document, const struct certifica
     return OK;
 }
 
-/* Reads the field "consumers", which counts the registered clients that may have copies of the messages. It is
- * missing if there are none, and null if they are unknown. Returns false if it has the wrong form. */
+/* Reads the field "consumers". It is missing if there are none, and null if they are unknown. Returns false if it has
+ * the wrong form. */
 static bool read_consumers(const struct jvalue *counts, struct certificate *certificate)
 {
     enum { CONSUMERS_FIELDS = 2 }; /* "confirmed_count" and "pending_count" */
@@ -408,10 +405,8 @@ enum err document_read(const struct jvalue *document, struct arena *arena, struc
     if (err != OK)
         return err;
 
-    /* These sentences tell people which data may still exist, for example in backups. */
     read_sentences(find_field(find_field(document, "remains"), "in_words"), arena, ret);
 
-    /* Consumers are clients that keep copies of messages. The issuer is the node that signs the whole document. */
     if (!read_consumers(find_field(document, "consumers"), ret))
         return why_set(why, ERR_BAD_FORMAT, "'consumers' has the wrong form");
     if (!canonical_get_number(find_field(document, "issued_by"), &ret->issuer) ||

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks that a certificate of erasure (a signed statement that messages were erased) comes from the expected
- * cluster, by comparing its keys with keys that were saved earlier (docs/guides/check-a-certificate.md).
+/* Checks that a certificate of erasure comes from the expected cluster, by comparing its keys with keys that were saved
+ * earlier (docs/guides/check-a-certificate.md).
  *
  * Each saved key is a line of text: CLUSTER REPLICAS NODE KEY NAME. REPLICAS is the number of replicas of a slot when
  * the line was saved. The last three are a node's id, public key and name.
  *
- * Terms: A certificate of erasure is signed by nodes, and anyone can make one with keys of their own. So its reader
- * saves the cluster's public keys in advance: the output of `lethectl key list`. A part is one node's signed
- * statement about the slots (shards) of which it has a replica. A signer is whoever has the key of a part; parts
- * whose keys were saved under the same node name count as one signer. The issuer is the node that signs the whole
- * document. */
+ * A *signer* is whoever has the key of a part. Parts whose keys were saved under the same node name count as one
+ * signer. */
 #include <inttypes.h>
 #include <string.h>
 

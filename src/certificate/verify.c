@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Verifies a certificate, by the steps of docs/guides/check-a-certificate.md that need no saved keys. Auditors check
- * certificates with other programs, and must get the same verdict. So add no rule here that the guide does not have.
- *
- * Terms: A certificate of erasure says that the messages of one delete, or of one job (a delete in all slots), are
- * gone from all files. A member is a node, and a part is its signed statement about the slots (shards) of which it
- * has a replica. The voters of a slot are the replicas that count for its majority. The issuer is the node that
- * collects the parts, and signs the whole document. */
+ * certificates with other programs, and must get the same verdict. So add no rule here that the guide does not have. */
 #include <inttypes.h>
 #include <string.h>
 
