@@ -11,10 +11,7 @@
  * rows and digests, which tests compare. Exits with 1 if a stored digest differs from the one recomputed from the
  * rows.
  *
- * Terms: A slot is a shard with its own Raft log, and a log index is the number of an entry in that log. A row is a
- * key and its value in the store. The digest is a hash of all rows of a slot. The slot "fits" if its rows are
- * consistent and match the stored digest. A seq is the number of a message in its channel. The totals at a seq are
- * the size and the hash of a channel's messages up to that seq.
+ * A slot "fits" if its rows are consistent and match the stored digest.
  *
  * The put_ functions append a comma and a field to the JSON object in `line`. The functions that print rows stop at a
  * failed read, and store_iter_done then returns that error. */
@@ -150,8 +147,8 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         put_u64(line, "deleted_count", row->deleted_count);
         put_u64(line, "deleted_bytes", row->deleted_bytes);
         put_u64(line, "edited_count", row->edited_count);
-        put_u64(line, "delete_version", row->delete_version);   /* counts the channel's deletes and edits */
-        jwrite_member_bytes(line, "retention", row->retention); /* when the channel's messages expire */
+        put_u64(line, "delete_version", row->delete_version);
+        jwrite_member_bytes(line, "retention", row->retention);
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
@@ -183,7 +180,7 @@ static enum err dump_deleted_ranges(struct dump *dump, uint32_t slot, struct why
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each record of the slot's delete log, which says who has deleted what and when. */
+/* Prints one line for each record of the slot's delete log. */
 static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_delete_log(dump->store, /* snapshot */ NULL, slot, /* channel */ NULL,
@@ -212,8 +209,7 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each dedup (deduplication) row of the slot. The slot writes a dedup row when it stores a message.
- * If the client sends the message again, the slot finds the row, and does not store a second copy. */
+/* Prints one line for each dedup row of the slot. */
 static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_dedup(dump->store, /* snapshot */ NULL, slot);
@@ -221,8 +217,8 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
     enum err err = OK;
 
     while (err == OK && store_iter_next(iter)) {
-        uint64_t generation = 0; /* the period in which the row was written; rows of one period expire together */
-        struct hash128 id;       /* a hash of the sender and of the number that the client gave the message */
+        uint64_t generation = 0;
+        struct hash128 id; /* a hash of the sender and of the number that the client gave the message */
         const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &id);
 
         begin_row(line, "dedup", slot);
@@ -241,8 +237,7 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
     return err != OK ? err : iter_err;
 }
 
-/* The store records in which channels each user has written, with one row for each pair of a user (from_uid) and a
- * channel. Prints one line for each of these rows in the slot. */
+/* Prints one line for each user row of the slot. */
 static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_user_channels(
@@ -260,7 +255,6 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
         put_u64(line, "log_index", row->log_index);
         put_u64(line, "first_seq", row->first_seq);
 
-        /* "Idle" means that the user has no message left in the channel. That is so since the log index idle_index. */
         if (row->is_idle)
             put_u64(line, "idle_index", row->idle_index);
         buf_append_string(line, "}");
@@ -271,8 +265,7 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each delete job that the slot has recorded. A job deletes messages in many channels, for example
- * all messages of the user from_uid. */
+/* Prints one line for each delete job that the slot has recorded. */
 static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *why)
 {
     /* "held": the job has ended, but a legal hold has protected some messages or channels from it. */
@@ -362,15 +355,14 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     put_u64(line, "deleted_ranges", check.deleted_ranges);
     put_u64(line, "delete_records", check.delete_records);
     put_u64(line, "dedup_rows", check.dedup_rows);
-    put_u64(line, "floor", state.floor); /* delete records up to this log index may have been removed */
+    put_u64(line, "floor", state.floor);
     put_u64(line, "log_base", base_index);
     put_u64(line, "log_last", last_index);
     buf_append_string(line, "}");
     return write_line(dump, why);
 }
 
-/* Prints the first line: the cluster and the node that the store belongs to. The incarnation is a random id that the
- * data directory got when it was created, and `boot` counts the node's starts. */
+/* Prints the first line: the cluster and the node that the store belongs to. */
 static enum err dump_identity(struct dump *dump, struct why *why)
 {
     const struct store_identity *identity = store_identity(dump->store);
@@ -401,7 +393,7 @@ static enum err dump_all(struct dump *dump, const char *dir, bool with_rows, str
 
     uint32_t slot_count = store_identity(dump->store)->slot_count;
     const struct msg_options msg_options = {.store = dump->store, .slot_count = slot_count};
-    dump->msg = msg_new(&msg_options); /* the module that interprets the rows */
+    dump->msg = msg_new(&msg_options);
 
     err = dump_identity(dump, why);
     for (uint32_t slot = 0; slot < slot_count && err == OK; slot++)

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* lethed: runs a node. Blocks signals, starts the logger's thread, the node and the HTTP server in this order, waits
- * for a signal, and stops them again. It also dispatches the subcommands dump, restore and token.
- *
- * A service manager is a program such as systemd, which starts lethed and is told when it is ready. A restored node
- * is one whose data directory `lethed restore` has made; it must not serve while its old cluster still runs. */
+ * for a signal, and stops them again. It also dispatches the subcommands dump, restore and token. */
 #include "config/config.h"
 #include "http/http.h"
 #include "lethed.h"
@@ -259,7 +256,7 @@ static enum err start_node(struct running *running, struct node_member *members,
 static int run_daemon(int argc, char **argv, struct config *config)
 {
     struct signal_source signals = {.fd = -1};
-    struct node_member members[NODE_MEMBERS_MAX] = {{0}}; /* the nodes of the cluster; start_node fills it */
+    struct node_member members[NODE_MEMBERS_MAX] = {{0}};
     struct running running = {.argc = argc, .argv = argv, .config = config};
     struct why why = {0};
 
@@ -302,7 +299,7 @@ static int run_daemon(int argc, char **argv, struct config *config)
 
     stop_http_and_node(&running);
     signal_close(&signals);
-    log_report_repeats(/* at_exit */ true); /* says how many repeated lines the logger has left out */
+    log_report_repeats(/* at_exit */ true);
     if (err == OK)
         log_info("lethed", "stopped");
     log_stop_writer();

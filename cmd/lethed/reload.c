@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reloads the configuration, the tokens and the TLS certificates while the daemon runs. A reload validates all of them
- * before it applies any.
- *
- * Terms: A set is files that are valid only together: the tokens file, the TLS files of HTTP, or the TLS files of
- * the cluster. Its stamp is a hash of their inodes, sizes and change times, so a new stamp means that a file has
- * changed. The sets are polled every second. */
+ * before it applies any. */
 #include "reload.h"
 
 #include "base/alloc.h"

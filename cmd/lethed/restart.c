@@ -3,8 +3,7 @@
  * file was edited. Nothing is changed. The checks follow the steps of a start: the configuration, the files that it
  * names, the data directory, and the addresses.
  *
- * `now` is the configuration in use, and `next` the one that a start would read. The members are the nodes in
- * 'cluster.members'; a node without members runs alone. */
+ * `now` is the configuration in use, and `next` the one that a start would read. */
 #include "restart.h"
 
 #include "http/server/listen.h"
@@ -38,8 +37,9 @@ static enum err check_data_dir(const struct config *now, const struct config *ne
     if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which this user may not change", next->data_dir);
 
-    /* Skip the comparison for a node that runs alone, because a difference need not be an error there. It may change
-     * its name. And if cluster_id and slot_count are not configured, a start takes them from the data directory. */
+    /* Skip the comparison for a node without 'cluster.members', because a difference need not be an error there. It may
+     * change its name. And if cluster_id and slot_count are not configured, a start takes them from the data
+     * directory. */
     if (now->members_count == 0)
         return OK;
     if (next->members_count == 0)

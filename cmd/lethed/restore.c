@@ -1,12 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `lethed restore`, which builds a new data directory from backups; src/restore does the work. The
  * command shows how recent the backups are, asks for confirmation before it writes, and then says that the result is
- * complete or lists what is lost.
- *
- * Terms: A source is a backup file, a folder of them, or the data directory of a stopped node. A slot is a shard of
- * the data. An undo is a restore that takes back the deletes that the operator names. A legal hold protects channels
- * from all deletes, also from expiry. A job deletes messages in many channels. A seq is the number of a message in
- * its channel. */
+ * complete or lists what is lost. */
 #include "lethed.h"
 #include "restore/restore.h"
 #include "sys/clock.h"
@@ -131,7 +126,7 @@ static void catch_signals_for_cleanup(void)
     (void)sigaction(SIGINT, &action, NULL);
     (void)sigaction(SIGTERM, &action, NULL);
 
-    /* signal() returns the old handler. If SIGHUP was ignored, as under nohup, it stays so. */
+    /* If SIGHUP was ignored, as under nohup, it stays so. */
     if (signal(SIGHUP, SIG_IGN) != SIG_IGN)
         (void)sigaction(SIGHUP, &action, NULL);
     (void)signal(SIGPIPE, SIG_IGN); /* a closed output pipe must not kill the process either */
@@ -238,9 +233,8 @@ static void print_losses(const struct restore_report *report)
         printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
                lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
 
-    /* Besides messages, a slot stores the history of its deletes and jobs, and the users who may not send. A
-     * differential backup leaves out the older records, so they are lost if the earlier backup is unusable.
-     * print_slots ends the sentence with, for example, "slots 4-6." */
+    /* A differential backup leaves out the older delete records, jobs and blocks, so they are lost if the earlier
+     * backup is unusable. print_slots ends the sentence with, for example, "slots 4-6." */
     if (report->without_old_records.count > 0)
         print_slots("Lost: the blocked users, jobs and delete records that only a missing or damaged backup has for",
                     &report->without_old_records);
@@ -358,8 +352,7 @@ int lethed_restore(int argc, char **argv)
         return code;
     }
 
-    /* sources.items is a fixed array, which open_sources fills below. The feature level says which versions of the data
-     * this build can read. */
+    /* sources.items is a fixed array, which open_sources fills below. */
     const struct msg_undo deletes_to_undo = undo_ids_get(&arguments.undo);
     struct restore_options options = {.sources = sources.items,
                                       .feature_level = wire_feature_level(),

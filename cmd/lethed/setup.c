@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements setup.h: converts the configuration to the options of the logger, the node and the HTTP server, and
- * checks the files that it names. An option that is not set is an empty string. The members are the nodes in
- * 'cluster.members'; a node without members runs alone. */
+/* Implements setup.h. An option that is not set is an empty string. */
 #include "setup.h"
 
 #include "base/alloc.h"
@@ -98,8 +96,6 @@ struct node_options setup_node(const struct config *config, const struct node_me
     struct node_options options;
     node_options_init(&options);
 
-    /* This expands to `options.x = config->x;` for each option x of the node. It skips the options of the HTTP server
-     * and of the main program. */
     CONFIG_TABLE(COPY, CONFIG_SKIP, CONFIG_SKIP)
 
     /* Set the fields that the macro does not cover. A node that runs alone does not listen for other nodes. */
@@ -123,7 +119,7 @@ struct http_options setup_http(const struct config *config)
 {
     struct http_options options;
     http_options_init(&options);
-    CONFIG_TABLE(CONFIG_SKIP, COPY, CONFIG_SKIP) /* copies each option of the server to the field of the same name */
+    CONFIG_TABLE(CONFIG_SKIP, COPY, CONFIG_SKIP)
     options.read_threads_max = config->read_threads_max;
     return options;
 }

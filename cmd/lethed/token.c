@@ -8,8 +8,7 @@
  *
  * To replace a secret, add a token with the same name. Both secrets are valid until --revoke-old removes the old one.
  *
- * A token is the secret with which a client authenticates. Its line in the file has its name, its roles and only a
- * hash of the secret. */
+ * A token's line has its name, its roles and only a hash of the secret. */
 #include "http/request/tokens.h"
 #include "lethed.h"
 #include "sys/file.h"

@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `lethed restore` can bring back messages that were deleted by mistake. This file parses the options that name the
- * mistaken deletes (--undo ID, --undo-from FILE), and prints the result for the user (undo.h).
- *
- * Terms: An undo is a restore that takes back deletes. The id of a delete is SLOT-LOG_INDEX, and its record is its
- * item in the delete log. A job deletes messages in many channels. An erasure is a delete that also removes the
- * bytes from all files at once; it is final. A forgotten channel was removed together with its name. Messages are
- * "kept" if they stay deleted in spite of the undo. */
+ * mistaken deletes (--undo ID, --undo-from FILE), and prints the result for the user (undo.h). */
 #include "undo.h"
 
 #include "base/alloc.h"
