@@ -465,11 +465,11 @@ static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum h
 }
 
 /* Returns the bytes that have left the send queue but still wait in the link's output buffer. They count towards the
- * limit of the bulk lane. For the urgent lane the result is 0, so that bulk data cannot cause heartbeats to be
+ * limit for bulk data. For urgent data the result is 0, so that bulk data cannot cause heartbeats to be
  * dropped. */
-static size_t bulk_bytes_in_link(const struct net_outlet *outlet, enum net_lane lane)
+static size_t bulk_bytes_in_link(const struct net_outlet *outlet, enum net_lane priority)
 {
-    bool counts = lane == NET_BULK && outlet->state == NET_OUTLET_OPEN;
+    bool counts = priority == NET_BULK && outlet->state == NET_OUTLET_OPEN;
     return counts ? net_link_waiting_bytes(outlet->link) : 0;
 }
 
@@ -484,13 +484,13 @@ static bool record_sent_or_dropped(struct net_outlet *outlet, bool is_added)
     return is_added;
 }
 
-bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const struct raft_packet *packet)
+bool net_send_packet(struct net *net, node_id to, enum net_lane priority, const struct raft_packet *packet)
 {
     struct net_outlet *outlet = outlet_for_sending(net, to, HELLO_LANE_MAIN);
     if (outlet == NULL)
         return false;
-    return record_sent_or_dropped(outlet,
-                                  net_sendq_add_packet(&outlet->sendq, lane, packet, bulk_bytes_in_link(outlet, lane)));
+    return record_sent_or_dropped(
+        outlet, net_sendq_add_packet(&outlet->sendq, priority, packet, bulk_bytes_in_link(outlet, priority)));
 }
 
 bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body)

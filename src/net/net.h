@@ -21,7 +21,7 @@
 struct net;
 struct net_loop;
 
-/* The two send queues of a connection.
+/* The two priorities of a send queue.
  * URGENT: heartbeats, votes and their replies. They overtake everything in BULK.
  * BULK: Raft appends, operations that are forwarded to another node, and digests. */
 enum net_lane { NET_URGENT, NET_BULK, NET_LANES };
@@ -159,8 +159,8 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
 void net_set_identity(struct net *net, const struct cluster_identity *identity, node_id self);
 
 /* Adds a packet to the send queue of the peer; net_flush sends it. Returns false, and counts the packet as
- * dropped, if there is no connection or the lane is full. wire/packet.h describes valid packets. */
-MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const struct raft_packet *packet);
+ * dropped, if there is no connection or the queue is full. wire/packet.h describes valid packets. */
+MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane priority, const struct raft_packet *packet);
 /* Queues a frame that is not a Raft message for the peer `to`; net_flush sends it. `kind` (wire/frame.h) is REQUEST,
  * RESPONSE, DIGESTS, NOTIFICATION, CLOCK or INSTALL. Returns false, and drops the frame, if there is no connection or
  * the queue is full. */
