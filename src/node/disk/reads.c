@@ -214,8 +214,8 @@ static void read_job_done(struct node_background_job *job)
 /* Has the read threads load a prefetch's rows from disk (step 2 at the top of this file). The rows listed in
  * prefetch->missing are divided among up to NODE_PREFETCH_SHARES parallel tasks.
  *
- * Some prefetches have no such list, and load their rows by running a function that reads them (see read_job_run). Such
- * a prefetch gets one task. */
+ * Some prefetches have no such list, and load their rows by running a function that reads them. Such a prefetch gets
+ * one task (see read_job_run). */
 static void start_read_jobs(struct prefetch *prefetch)
 {
     struct node *node = prefetch->group->node;

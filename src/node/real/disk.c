@@ -116,8 +116,7 @@ static void take_loop_back(struct real_disk *disk)
     node_claim_loop(real->node);
 }
 
-/* Returns whether the loop should run short batches itself. disk_jobs is the option storage.disk_jobs; with "auto", the
- * number of processors decides. */
+/* Returns whether the loop should run short batches itself. With "auto", the number of processors decides. */
 static bool prefers_loop(const char *disk_jobs)
 {
     if (strcmp(disk_jobs, "auto") == 0)
