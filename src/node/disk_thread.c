@@ -237,14 +237,14 @@ static enum err lower_promises(const struct node_disk_job *job, struct why *why)
     return err == OK ? promise_sync(promise, why) : err;
 }
 
-/* Runs the tasks that other parts of the node have added to the batch, in order, until one fails. `batch` is the write
+/* Runs the tasks that other parts of the node have added to the batch, in order, until one fails. `rows` is the write
  * batch to which the tasks of the part WRITE add their rows; NULL in the part INSTALL. */
-static enum err run_queued_tasks(struct list *tasks, struct store_batch *batch, struct why *why)
+static enum err run_queued_tasks(struct list *tasks, struct store_batch *rows, struct why *why)
 {
     enum err err = OK;
     for (struct list *item = tasks->next; item != tasks && err == OK; item = item->next) {
         struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
-        err = task->run(task, batch, why);
+        err = task->run(task, rows, why);
     }
     return err;
 }
@@ -261,7 +261,7 @@ static enum err run_install_part(struct node_disk_job *job, struct why *why)
         err = store_write(job->node->store, job->installed[i].batch, /* sync */ false, why);
         FAILPOINT("install.written");
     }
-    return err == OK ? run_queued_tasks(&job->install_tasks, /* batch */ NULL, why) : err;
+    return err == OK ? run_queued_tasks(&job->install_tasks, /* rows */ NULL, why) : err;
 }
 
 /* Leaves all entries of `run` unapplied, because stopped_run, an earlier run of the same slot, has stopped early. After

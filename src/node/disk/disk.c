@@ -233,13 +233,13 @@ void disk_add_compaction(struct node *node, slot_id slot, raft_index to)
     write->compactions[write->compactions_count++] = (struct disk_compaction){slot, to};
 }
 
-void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *batch)
+void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *rows)
 {
-    assert(batch != NULL);
+    assert(rows != NULL);
     struct node_disk_job *job = node->disk->filling;
     job->installed =
         alloc_grow(job->installed, job->installed_count, &job->installed_capacity, sizeof(struct disk_installed));
-    job->installed[job->installed_count++] = (struct disk_installed){slot, target, batch};
+    job->installed[job->installed_count++] = (struct disk_installed){slot, target, rows};
 }
 
 void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task *task)

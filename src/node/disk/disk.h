@@ -165,9 +165,9 @@ void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry e
 struct disk_ticket *disk_add_ticket(struct node *node);
 /* Records that the next write batch removes the slot's log entries through `to`. */
 void disk_add_compaction(struct node *node, slot_id slot, raft_index to);
-/* Adds the last rows of an install, which brings the replica to the log position `target`. Takes ownership of batch.
+/* Adds the last rows of an install, which brings the replica to the log position `target`. Takes ownership of rows.
  * The install's ticket must be added in the same turn of the loop, so that the same batch syncs the rows. */
-void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *batch);
+void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *rows);
 /* Adds a task to the INSTALL or WRITE part of the next batch. A WRITE task adds its rows to the write batch. Tasks of
  * one part run in the order they were added. */
 void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task *task);
