@@ -1,16 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes REQUEST and RESPONSE frames (call.h), which carry the calls that one node forwards to another.
- * request_fields and response_fields define the formats.
- *
- * Terms:
- * - A frame is one message on a connection between two nodes: a header, and a body.
- * - A slot is a shard of the data, with its own Raft log.
- * - The origin of a request is its request id and its trace id, which the receiver uses in its log messages.
- * - `hops` counts how often a request has been forwarded.
- * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
- *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
- *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
- *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
+/* Encodes and decodes REQUEST and RESPONSE frames (call.h), which carry the requests that one node forwards to another.
+ * request_fields and response_fields define the formats. */
 #include "wire/call.h"
 
 #include "base/codec.h"
@@ -34,10 +24,9 @@ static bool has_valid_origin(const struct call_request *request)
     return request->trace_id.len == 0 || origin_is_trace(request->trace_id);
 }
 
-/* Writes or reads a request, with which one node asks another to execute a call. */
 static void request_fields(struct codec *codec, struct call_request *request)
 {
-    CODEC_NUMBERS(codec, &request->id); /* matches the response to this request */
+    CODEC_NUMBERS(codec, &request->id);
 
     /* Kinds begin at 1. An unknown kind is accepted here, so that the receiver can answer ERR_NOT_SUPPORTED. */
     codec_u8(codec, &request->kind, UINT8_MAX);
@@ -79,11 +68,11 @@ static void response_fields(struct codec *codec, struct call_response *response)
 {
     CODEC_NUMBERS(codec, &response->id);
     codec_err(codec, &response->err);
-    codec_u64(codec, &response->leader, WIRE_NODE_ID_MAX); /* the node to call instead, or 0 */
+    codec_u64(codec, &response->leader, WIRE_NODE_ID_MAX);
     codec_u64(codec, &response->served_by, WIRE_NODE_ID_MAX);
     codec_check(codec, response->err != OK || response->served_by != 0);
-    CODEC_NUMBERS(codec, &response->applied_index);          /* how far served_by has applied the slot's Raft log */
-    codec_block(codec, &response->text, WIRE_WHY_MAX_BYTES); /* the error message */
+    CODEC_NUMBERS(codec, &response->applied_index);
+    codec_block(codec, &response->text, WIRE_WHY_MAX_BYTES);
     codec_block(codec, &response->result, call_max_body_bytes());
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls between nodes: requests that a node forwards to another node, and the responses. src/node and src/msg define
- * the bodies. Errors are encoded by name (their "slug"), because names stay the same between versions.
+/* The requests with which a node forwards a call to another node, and the responses. src/node and src/msg define the
+ * bodies. Errors are encoded by name (their "slug"), because names stay the same between versions.
  * Thread: any. */
 #ifndef WIRE_CALL_H
 #define WIRE_CALL_H

@@ -1,21 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the messages (chunks) with which one node copies database rows to another (chunk.h). Each is
- * the body of an INSTALL frame: a u8 kind, the varints slot, session and term, and then the fields of that kind.
+/* Encodes and decodes the chunks of an install (chunk.h). Each is the body of an INSTALL frame: a u8 kind, the varints
+ * slot, session and term, and then the fields of that kind.
  *
  * A chunk's checksum is the CRC32C of session, term, number, row count, slot (le64, le64, le64, le32, le32), cursor
  * and encoded rows. So the receiver writes exactly the rows that the sender read at this cursor. It refuses a chunk
- * of another session or with a wrong cursor.
- *
- * Terms:
- * - A slot is a shard of the data, with its own Raft log.
- * - An install brings a replica of a slot up to date with database rows instead of log entries.
- * - A chunk is one message of an install. The receiver asks with FETCH, whose credits say how many chunks may
- *   follow. The sender answers with ROWS chunks, and then END, or STOP after an error.
- * - The session is the id of the install. A cursor is a position in the slot's rows. A family is a kind of row.
- * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
- *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
- *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
- *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
+ * of another session or with a wrong cursor. */
 #include "wire/chunk.h"
 
 #include <inttypes.h>
@@ -59,7 +48,6 @@ static uint32_t checksum_of(const struct chunk *chunk)
 
 /* ---- fields ---------------------------------------------------------------------------------- */
 
-/* Writes or reads one database row. */
 static void row_fields(struct codec *codec, struct chunk_row *row)
 {
     codec_u8(codec, &row->family, UINT8_MAX);
@@ -113,8 +101,6 @@ static void config_field(struct codec *codec, struct raft_config *config)
 /* Writes or reads an END chunk, which the sender sends after all rows. */
 static void end_fields(struct codec *codec, struct chunk_end *end)
 {
-    /* `number` counts the ROWS chunks. `target` is the last log entry whose changes the rows contain. `config` lists
-     * the slot's replicas as of that entry, and config_pos is the entry that has set this list. */
     CODEC_NUMBERS(codec, &end->number, &end->target.term, &end->target.index, &end->config_pos.term,
                   &end->config_pos.index);
     config_field(codec, &end->config);

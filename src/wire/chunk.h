@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The chunks that carry the rows of an install (a delta or full copy of a slot). They travel in INSTALL frames on a
- * separate connection. Raft packets offer and accept the install. Then the receiver sends FETCH, which grants
- * credits. The sender replies with at most one ROWS chunk per credit, and finally with END, or with STOP if it
- * cannot continue.
+/* The chunks that carry the rows of an install. They travel in INSTALL frames on a separate connection. Raft packets
+ * offer and accept the install. Then the receiver sends FETCH, which grants credits. The sender replies with at most
+ * one ROWS chunk per credit, and finally with END, or with STOP if it cannot continue.
  *
  * Each ROWS chunk has its own CRC32C, which also covers slot, session, term, number and cursor. It protects the rows
  * all the way from the sender's RocksDB snapshot to the receiver's batch. Thread: any. */

@@ -3,19 +3,7 @@
  * kind.
  *
  * The checksum covers the body first, then the rest of the header. A CRC is linear, so command_set_time can update
- * it from the old and the new header, without reading the body.
- *
- * Terms:
- * - A command is the payload of a Raft log entry: one change to the data of a slot, which is a shard.
- * - A channel is a named sequence of messages. A seq is the number of a message in its channel, and from_uid is the
- *   user who has sent it.
- * - A part of an APPEND has the messages for one channel. An original has what an imported message keeps from its
- *   source, such as its seq and time.
- * - The origin of a delete says who has asked for it and why. It is kept in the record of the delete.
- * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
- *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
- *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
- *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
+ * it from the old and the new header, without reading the body. */
 #include "wire/command.h"
 
 #include <inttypes.h>
@@ -114,8 +102,7 @@ FIELDS_INLINE struct fields original_fields(const struct command_original *origi
     return (struct fields){table, ARRAY_LEN(table), (void *)original};
 }
 
-/* Validates what an imported message keeps from its source. With an end_seq, the item is no message but a hole: the
- * range of seqs from seq to end_seq, which has no messages. */
+/* Validates an original. With an end_seq, the item is no message but a hole. */
 static enum err check_original(const struct command *command, const struct command_original *original, struct why *why)
 {
     if (command_original_is_import(original) && (command->flags & COMMAND_ATOMIC))
@@ -185,7 +172,6 @@ static enum err check_origin(const struct delete_origin *origin, struct why *why
     return fields_check(delete_origin_fields(origin), why);
 }
 
-/* Validates an EDIT, which replaces the payload of a message if that message still has expected_version. */
 static enum err check_edit(const struct command_edit *edit, struct why *why)
 {
     /* Wrap the new payload in a message, so that it gets the same checks as that of an appended message. */
@@ -207,7 +193,7 @@ static enum err check_delete(const struct command_delete *delete_, struct why *w
     enum err err = channel_check(delete_->channel, why);
 
     /* A delete normally has ranges. But if a client asks to delete messages that are gone already, the command only
-     * records that request (a *demand*), and has none. */
+     * records the demand of that request, and has none. */
     bool is_only_demand = delete_->ranges_count == 0 && delete_->origin.demand.last_seq != 0;
     if (err == OK && !is_only_demand)
         err = check_ranges(delete_->ranges, delete_->ranges_count, why);
@@ -216,7 +202,7 @@ static enum err check_delete(const struct command_delete *delete_, struct why *w
     return err;
 }
 
-/* Validates a command that replaces the table of the cluster's members, by decoding the new table. */
+/* Validates a MEMBERS, by decoding the new table. */
 static enum err check_members(const struct command_members *command, struct why *why)
 {
     struct members table;
@@ -226,8 +212,6 @@ static enum err check_members(const struct command_members *command, struct why 
     return OK;
 }
 
-/* Validates a step of a delete job, which deletes the messages that match a selection in many channels. A job can
- * also block a user, whose new messages are then refused. */
 static enum err check_delete_job(const struct command_delete_job *job, struct why *why)
 {
     bool is_unblock = job->step == DELETE_JOB_UNBLOCK;
@@ -257,8 +241,8 @@ static enum err check_users(const struct bytes *users, uint32_t count, struct wh
     return OK;
 }
 
-/* Validates a FORGET, which removes an empty channel together with its name (its id). token_prefix stays stored, so it
- * must be a prefix of the id, and shorter than the id: "team1/" for "team1/ann". */
+/* Validates a FORGET. token_prefix stays stored, so it must be a prefix of the id, and shorter than the id: "team1/"
+ * for "team1/ann". */
 static enum err check_forget(const struct command_forget *forget, struct why *why)
 {
     if (forget->users_count > FORGET_USERS_MAX)
@@ -273,7 +257,6 @@ static enum err check_forget(const struct command_forget *forget, struct why *wh
     return err == OK ? check_origin(&forget->origin, why) : err;
 }
 
-/* Validates a DROP_TTLS, which removes deleted messages from the index of expiry times (ttls). */
 static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why *why)
 {
     if (drop->count == 0 || drop->count > DROP_TTLS_MAX)
@@ -285,8 +268,6 @@ static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why
     return err;
 }
 
-/* Validates a DROP_SENDERS, which names users who have no message left in a channel, for their removal from the
- * index of users. */
 static enum err check_drop_senders(const struct command_drop_senders *drop, struct why *why)
 {
     if (drop->users_count == 0 || drop->users_count > DROP_SENDERS_MAX)
@@ -297,9 +278,7 @@ static enum err check_drop_senders(const struct command_drop_senders *drop, stru
     return err == OK ? channel_check(drop->channel, why) : err;
 }
 
-/* Validates a PROOF, which records three log indexes. All replicas have applied the log up to `applied`. They have
- * removed from their files the messages of urgent deletes (erasures) up to `erased`, and those of all deletes up to
- * `purged`. So purged <= erased <= applied must hold. */
+/* Validates a PROOF: purged <= erased <= applied must hold. */
 static enum err check_proof(const struct command_proof *proof, struct why *why)
 {
     if (proof->erased > proof->applied)
@@ -353,7 +332,6 @@ static enum err check_content(const struct command *command, struct why *why)
 
 /* ---- the body ------------------------------------------------------------------------------- */
 
-/* Writes or reads one message, as an element of a CODEC_ARRAY. */
 static void message_element_fields(struct codec *codec, struct message_body *message)
 {
     fields_codec(codec, message_fields(message));
@@ -436,46 +414,38 @@ static void delete_fields(struct codec *codec, struct command_delete *delete_, b
                       &planned_for->last_seq);
 }
 
-/* Writes or reads a step of a delete job, such as its beginning or its end. The job deletes the messages that match a
- * selection in many channels. All steps have the same format, so unused fields are encoded too. */
+/* Writes or reads a step of a delete job. All steps have the same format, so unused fields are encoded too. */
 static void delete_job_fields(struct codec *codec, struct command_delete_job *job)
 {
     codec_u8(codec, &job->step, DELETE_JOB_STEP_LAST);
     codec_block(codec, &job->job, DELETE_TEXT_MAX_BYTES);
 
-    /* These fields define the job. `blocks`: new messages of the selected user are refused. `erases`: the nodes purge
-     * the deleted messages from their files at once. */
     codec_bool(codec, &job->blocks);
     codec_bool(codec, &job->erases);
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
 
-    /* began_ms is when the job began. The other numbers are its results, which the step that ends it reports: how many
-     * deletes it has made, how many messages these have removed, the log index of the last delete, and how many
-     * selected messages had to stay because of a legal hold. */
     CODEC_NUMBERS(codec, &job->deletes, &job->messages, &job->last_index, &job->began_ms, &job->held_messages);
 }
 
-/* Writes or reads one user id, as an element of a CODEC_ARRAY. */
 static void user_element_fields(struct codec *codec, struct bytes *from_uid)
 {
     codec_block(codec, from_uid, MESSAGE_FROM_UID_MAX_BYTES);
 }
 
-/* Writes or reads a FORGET, which removes an empty channel so that not even its name stays stored. */
 static void forget_fields(struct codec *codec, struct command_forget *forget)
 {
     codec_channel(codec, &forget->channel, /* may_be_none */ false);
 
-    /* The index of users has a row for each user who has written in the channel, and these rows must go too. `users`
-     * lists the users as of the log index planned_at. name_key is a random key for the hash that replaces the name. */
+    /* `users` lists the users as of the log index planned_at. name_key is a random key for the hash that replaces the
+     * name. */
     CODEC_NUMBERS(codec, &forget->planned_at, &forget->name_key);
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, user_element_fields);
     codec_bool(codec, &forget->has_more_users); /* the list is incomplete, so the channel stays for now */
 
     /* These fields go into the record of the delete. That record lacks the channel's name, but must tell which
-     * consumers (registered readers of changes) it concerns. token_prefix is a prefix of the name, to which the
-     * caller's access token was limited. foreign_consumers lists consumers that do not follow the channel. */
+     * consumers it concerns. token_prefix is a prefix of the name, to which the caller's access token was limited.
+     * foreign_consumers lists consumers that do not follow the channel. */
     fields_codec(codec, delete_origin_fields(&forget->origin));
     codec_block(codec, &forget->token_prefix, CHANNEL_ID_MAX_BYTES);
     codec_block(codec, &forget->foreign_consumers, FOREIGN_CONSUMERS_MAX_BYTES);
@@ -496,9 +466,6 @@ static void ttl_fields(struct codec *codec, struct command_ttl *row)
     CODEC_NUMBERS(codec, &row->expires_ms, &row->seq);
 }
 
-/* Writes or reads a command about a consumer: a registered reader of changes, whose position (cursor) the cluster
- * stores. The action is to CREATE the consumer, to CONFIRM how far it has read, or to REMOVE it. command->stated
- * describes the consumer and its cursor. */
 static void consumer_command_fields(struct codec *codec, struct command_consumer *command)
 {
     bool removes = command->action == CONSUMER_REMOVE;
@@ -517,7 +484,6 @@ static void consumer_command_fields(struct codec *codec, struct command_consumer
         command->action = command->since_index != 0 ? CONSUMER_CONFIRM : CONSUMER_CREATE;
 }
 
-/* Writes or reads an EDIT, which replaces the payload of a message if that message still has expected_version. */
 static void edit_fields(struct codec *codec, struct command_edit *edit)
 {
     codec_channel(codec, &edit->channel, /* may_be_none */ false);

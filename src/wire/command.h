@@ -7,18 +7,7 @@
  *   2  le16 flags
  *   4  le32 crc32c of the body, then of the header's other 12 bytes
  *   8  le64 time, ms since 1970; the leader sets it (command_set_time)
- *   16      body
- *
- * Terms:
- * - A slot is a shard of the data, with its own Raft log. Slot 0 also has the data of the whole cluster.
- * - A channel is a named sequence of messages. A seq is the number of a message in its channel, and from_uid is the
- *   user who has sent it.
- * - A delete job deletes the messages that match a selection, in all slots.
- * - To forget a channel is to remove it, once it is empty, together with its name.
- * - To purge is to remove the bytes of deleted messages from all files. An erasure is a delete that is purged at
- *   once.
- * - An import stores messages from another system. It can keep their seqs, or else give each message an import
- *   position, by which a repeated import is detected. */
+ *   16      body */
 #ifndef WIRE_COMMAND_H
 #define WIRE_COMMAND_H
 
@@ -64,8 +53,8 @@ enum command_flag {
     COMMAND_LIMITED = 16 /* CONSUMER: the client's token is limited to some channels; see LIMITED_CONSUMERS_MAX */
 };
 
-/* The consumers that one limited token may have. A consumer outlasts its token, so one token must not take all places.
- * All replicas must use the same value. */
+/* The consumers that one limited token may have. A consumer outlasts its token, so one token must not use up
+ * CONSUMERS_MAX. All replicas must use the same value. */
 enum { LIMITED_CONSUMERS_MAX = 8 };
 
 /* Backpressure for delete jobs, which need memory while they run. Slot 0 refuses a job:
@@ -94,7 +83,8 @@ static inline uint32_t running_jobs_max(uint32_t slot_count)
  * channel can still grow. */
 #define ORIGINAL_SEQ_MAX ((uint64_t)1 << 52)
 
-/* The properties that an imported message keeps from its source. All zero: an ordinary message. */
+/* An *original*: the properties that an imported message keeps from the system that it comes from. All zero: an
+ * ordinary message. */
 struct command_original {
     uint64_t timestamp_ms; /* 0: the time of the command */
     uint64_t seq;          /* 0: the channel's next seq. Must be 0 with COMMAND_ATOMIC */
@@ -108,13 +98,13 @@ struct command_original {
     struct import_position import_position;
 };
 
-/* Whether a message has a seq or an import position from its source. A timestamp alone does not count. */
+/* Whether a message has an original seq or an import position. A timestamp alone does not count. */
 static inline bool command_original_is_import(const struct command_original *original)
 {
     return original->seq != 0 || original->import_position.count != 0;
 }
 
-/* Messages of one channel, in order. */
+/* A *part* of an append: the messages of one channel, in order. */
 struct command_part {
     struct channel channel;
     /* Optional preconditions: the messages are stored only if the channel has this last seq, and this delete_version

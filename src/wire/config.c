@@ -1,16 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes Raft configurations: the lists of the nodes that replicate a slot. A configuration is stored
- * in the Raft log (a CONFIG entry), and is sent along when a slot is copied to another node. config.h describes the
- * format.
- *
- * Terms:
- * - A slot is a shard of the data, with its own Raft log.
- * - A Raft configuration lists the members of a slot: voters, and learners, which do not vote. voters_old and
- *   learners_next are used only during a change of the members.
- * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
- *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
- *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
- *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
+/* Encodes and decodes Raft configurations. config.h describes the format. */
 #include "wire/config.h"
 
 #include "base/codec.h"

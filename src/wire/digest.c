@@ -1,15 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes DIGESTS frames (digest.h), with which the replicas of a slot compare their state.
- *
- * Terms:
- * - A slot is a shard of the data, with its own Raft log.
- * - A frame is one message on a connection between two nodes: a header, and a body.
- * - A digest is a hash of a slot's whole state at a log index. The leader sends its own, and each other replica
- *   answers with a verdict: equal, different or unknown.
- * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
- *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
- *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
- *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
+/* Encodes and decodes DIGESTS frames (digest.h). */
 #include "wire/digest.h"
 
 #include "base/channel.h"

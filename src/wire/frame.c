@@ -5,8 +5,7 @@
  * each kind has a maximum length, and the buffer grows with the received data, not with the announced length. At
  * worst, a wrong length stalls the connection until it times out.
  *
- * A frame is one message on a connection between two nodes: a header of FRAME_HEADER_BYTES, and a body. A connection
- * begins with a handshake of HELLO frames; only after it does the reader accept other kinds. */
+ * A connection begins with a handshake of HELLO frames; only after it does the reader accept other kinds. */
 #include "wire/frame.h"
 
 #include <string.h>
@@ -104,7 +103,7 @@ enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *
     return OK;
 }
 
-/* Appends the body of a CLOCK frame, with which nodes compare their clocks. struct frame_clock explains the fields. */
+/* Appends the body of a CLOCK frame. struct frame_clock explains the fields. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock)
 {
     buf_put_le64(body, clock->asked_ms);

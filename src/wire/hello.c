@@ -1,15 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes the handshake that begins a connection between two nodes: the frames HELLO and HELLO_REPLY
- * (hello.h). This file checks only their form; net/greet.c decides whether to accept the peer.
- *
- * Terms:
- * - A frame is one message on a connection between two nodes: a header, and a body.
- * - Each node introduces itself with a struct hello, which hello.h explains field by field. A lane is the purpose of
- *   the connection. `starts` identifies the sender's earlier process starts, with HELLO_START_BYTES for each.
- * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
- *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
- *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
- *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
+ * (hello.h). This file checks only their form; net/greet.c decides whether to accept the peer. */
 #include "wire/hello.h"
 
 #include "base/channel.h"
@@ -24,8 +15,8 @@ static bool is_printable(struct bytes text, size_t max)
     return text.len <= max && utf8_is_valid(text) && !utf8_has_control(text);
 }
 
-/* Whether the range of protocol versions, the lane, the node ids and the number of slots (shards) are within their
- * limits. `to` may be 0, for an unknown receiver. */
+/* Whether the range of protocol versions, the lane, the node ids and the number of slots are within their limits. `to`
+ * may be 0, for an unknown receiver. */
 static bool has_valid_numbers(const struct hello *hello)
 {
     if (hello->version_min == 0 || hello->version_min > hello->version_max)
@@ -60,16 +51,14 @@ static bool is_valid_hello(const struct hello *hello)
     return hello->starts.len <= HELLO_STARTS_MAX * HELLO_START_BYTES && hello->starts.len % HELLO_START_BYTES == 0;
 }
 
-/* Writes or reads a HELLO, in which a node tells a peer who it is, which cluster it belongs to, and which protocol
- * versions it speaks. `to` and to_name say whom it expects to reach. All other fields describe the sender's side. */
+/* Writes or reads a HELLO. `to` and to_name say whom it expects to reach. All other fields describe the sender's
+ * side. */
 static void hello_fields(struct codec *codec, struct hello *hello)
 {
     codec_u16(codec, &hello->version_min, UINT16_MAX);
     codec_u16(codec, &hello->version_max, UINT16_MAX);
     codec_u8(codec, &hello->lane, HELLO_LANES - 1);
 
-    /* `incarnation` identifies the sender's data directory, `boot` counts its starts, and `nonce` is a random id of the
-     * current start. feature_level says which commands and formats its build can read. */
     CODEC_NUMBERS(codec, &hello->node, &hello->to, &hello->incarnation, &hello->boot);
     codec_fixed(codec, hello->nonce, sizeof(hello->nonce));
     codec_u32(codec, &hello->feature_level, UINT32_MAX);
@@ -87,9 +76,6 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_string(codec, hello->name, sizeof(hello->name));
     codec_string(codec, hello->to_name, sizeof(hello->to_name));
 
-    /* A cluster that was restored from a backup may meet the original cluster, and then one of the two must stop. These
-     * fields help to decide which. `stage` says how far the sender's cluster has come, from unused to established.
-     * is_living says that the sender has been serving with a majority of its cluster for some time. */
     codec_u8(codec, &hello->standing.stage, CLUSTER_STAGES - 1);
     codec_bool(codec, &hello->standing.is_living);
 
@@ -118,7 +104,6 @@ void hello_encode(struct buf *buf, const struct hello *hello)
 
 void hello_encode_reply(struct buf *buf, const struct hello_reply *reply)
 {
-    /* A reply that accepts the connection names the protocol version for it. A refusal has the version 0. */
     assert((reply->err == OK) == (reply->version != 0) && is_valid_hello(&reply->hello));
 
     struct hello_reply truncated = *reply;

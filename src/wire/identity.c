@@ -2,11 +2,9 @@
 /* Compares, formats and encodes the identity of a cluster (identity.h). Nodes store the identity and send it when they
  * connect, so that nodes of different clusters never exchange data.
  *
- * The identity is a random number, and the time at which the cluster began. All zeros means no identity.
- *
  * A restore from a backup makes a new cluster. It keeps the second half of the number, so the old and the new cluster
- * can recognize each other as *relatives*. It chooses a new first half, the id of the *history*, by which readers
- * notice the restore. */
+ * can recognize each other as relatives. It chooses a new first half, the id of the history, by which readers notice
+ * the restore. */
 #include "wire/identity.h"
 
 #include <stdio.h>

@@ -17,7 +17,7 @@ struct cluster_identity {
     uint64_t began_ms;                  /* since 1970, by the clock of the first node */
 };
 
-/* Two clusters are relatives if restores have made them from one cluster. When they meet, one of them must stop. The
+/* Two clusters are *relatives* if restores have made them from one cluster. When they meet, one of them must stop. The
  * stage says how far a cluster has come, and helps to decide which one (node/members/restored.c). */
 enum cluster_stage {
     CLUSTER_UNUSED,      /* an empty data directory, or restored and neither written to nor joined by another node */

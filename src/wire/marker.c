@@ -1,19 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes the marker of an unfinished install (marker.h). Format: u8 version, u8 kind; le64 session, term,
  * from, base; le64 term and index of the target, then of the configuration; the configuration as wire/config.h encodes
- * it, with its checksum.
- *
- * An install brings a replica of a slot (a shard of the data) up to date with database rows instead of log entries.
- * The replica stores a marker while the install runs, so that it knows after a restart that its rows are incomplete.
- *
- * Terms:
- * - The *session* is the id of the install. It is never 0.
- * - The *kind* is full (all rows are sent) or delta (only the rows that have changed).
- * - *from* is the id of the leader that sends the rows, and *term* is the Raft term (the number of the election) in
- *   which the replica accepted the install.
- * - The *base* of a delta is the index of the last log entry that the replica had applied before the install.
- * - The *target* is the last log entry that the rows reflect.
- * - The *configuration* lists the slot's replicas, and config_pos is its position in the log. */
+ * it, with its checksum. */
 #include "wire/marker.h"
 
 #include "wire/config.h"

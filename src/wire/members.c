@@ -1,18 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Searches, copies, validates and encodes the member table (members.h). src/node/members decides how the table
- * changes.
- *
- * Terms:
- * - The table has a row for each node that is or was in the cluster. A member is live unless it has been removed.
- * - A slot is a shard of the data. Its place (placement) lists the nodes that should be its voters.
- * - An operation is a change of the members that an operator has started. To allow its cancellation, it keeps the
- *   previous state of the rows that it has changed (`rows`), and the previous places of the slots (`moves`).
- *   `earlier` has the operations before the latest one.
- * - An incarnation is the random id of a node's data directory; 0 means unknown.
- * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
- *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
- *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
- *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
+ * changes. */
 #include "wire/members.h"
 
 #include <stdlib.h>
@@ -101,8 +89,8 @@ struct members_row *members_insert(struct members *members, node_id id)
 
 bool members_may_move(const struct members *table)
 {
-    /* After a cancellation, the slots move back to their previous places. The state stays CANCELLED when they have
-     * arrived, so the table cannot tell whether they are still moving. */
+    /* After a cancellation, the slots move back to their previous replica sets. The state stays CANCELLED when they
+     * have arrived, so the table cannot tell whether they are still moving. */
     if (table->operation.state == MEMBERS_OPERATION_RUNNING || table->operation.state == MEMBERS_OPERATION_CANCELLED)
         return true;
     /* An operation can still be running after a later one has begun. */
@@ -117,7 +105,7 @@ bool members_is_live(const struct members_row *row)
     return row != NULL && row->state != MEMBERS_REMOVED;
 }
 
-/* Whether the node is one of those on which a slot is placed. */
+/* Whether the node is in the replica set. */
 bool members_has(const struct members_place *place, node_id id)
 {
     return wire_ids_have(place->ids, place->count, id);
@@ -163,7 +151,7 @@ static void previous_row_fields(struct codec *codec, struct members_was *was)
     codec_u8(codec, &was->state, /* max */ MEMBERS_LEAVING);
 }
 
-/* Writes or reads the placement that a slot had before an operation. */
+/* Writes or reads the replica set that a slot had before an operation. */
 static void previous_place_fields(struct codec *codec, struct members_moved *moved)
 {
     codec_u32(codec, &moved->slot, SLOTS_MAX - 1);
@@ -178,14 +166,14 @@ static void operation_fields(struct codec *codec, struct members_operation *oper
     if (operation->state == MEMBERS_OPERATION_NONE)
         return;
 
-    codec_u8(codec, &operation->what, UINT8_MAX);             /* the kind of change: enum node_member_what */
+    codec_u8(codec, &operation->what, UINT8_MAX);
     CODEC_NUMBERS(codec, &operation->revision);               /* of the table that the operation has created */
     codec_u64(codec, &operation->node, WIRE_NODE_ID_MAX);     /* the member that it adds or changes */
     codec_u64(codec, &operation->replaced, WIRE_NODE_ID_MAX); /* the member that `node` replaces, or 0 */
     CODEC_NUMBERS(codec, &operation->started_ms, &operation->ended_ms);
 
     /* A cancellation restores these values from before the operation: the number of replicas per slot (0 if it is
-     * unchanged), the states of the members, and the places of the slots. */
+     * unchanged), the states of the members, and the replica sets of the slots. */
     codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
     CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, previous_row_fields);
     CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, previous_place_fields);
@@ -222,7 +210,7 @@ static bool are_rows_valid(const struct members *members)
     return live_count > 0 && live_count <= MEMBERS_LIVE_MAX;
 }
 
-/* Whether a slot is placed on at least one node, and only on known nodes, in ascending order. */
+/* Whether a replica set has at least one node, and only known nodes, in ascending order. */
 static bool is_place_valid(const struct members *members, const struct members_place *place)
 {
     node_id previous = 0;

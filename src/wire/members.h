@@ -40,7 +40,7 @@ struct members_row {
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];            /* "": none */
 };
 
-/* The placement of a slot: the nodes that should be its voters, in ascending order. */
+/* The *replica set* of a slot: the nodes that should be its voters, in ascending order. */
 struct members_place {
     uint8_t count;
     node_id ids[RAFT_MEMBERS_MAX];

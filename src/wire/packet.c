@@ -3,19 +3,7 @@
  * from_boot, term), then the optional fields whose bits are set in the mask, in the order of these bits. The mask
  * does not depend on the kind, so src/raft can use more fields without a change here.
  *
- * An entry stores its term as the difference from the previous term, which cannot be negative. Its index is implied.
- *
- * Terms:
- * - A packet is a Raft message of one slot, which is a shard of the data. A frame carries many packets from one node
- *   to another.
- * - A pos is the term and index of a log entry. `boot` is a node's start counter.
- * - An install brings a replica of a slot up to date with database rows instead of log entries.
- * - A Raft configuration lists the members of a slot: voters, and learners, which do not vote. voters_old and
- *   learners_next are used only during a change of the members.
- * - A *_fields function lists the fields of a format once, for both directions: it writes them if its codec is a
- *   writer, and fills them in if the codec is a reader (base/codec.h). The last argument of most codec_* calls is
- *   the highest value or length that a reader accepts. After an invalid value, or a false codec_check, the reader
- *   has failed, and reads only zeros. Writing changes no value, so encoders cast const away. */
+ * An entry stores its term as the difference from the previous term, which cannot be negative. Its index is implied. */
 #include "wire/packet.h"
 
 #include "base/blob.h"
@@ -114,10 +102,6 @@ static void read_config(struct packet_codec *frame, struct bytes encoded, struct
     }
 }
 
-/* Writes or reads the description of an install:
- * - kind: whether all rows are sent, or only those that have changed since the log index `base`;
- * - target: the last log entry whose changes the rows contain;
- * - config: the Raft configuration as of `target`. config_pos is the log entry that has set it. */
 static void install_fields(struct packet_codec *frame, struct raft_install *install)
 {
     struct codec *codec = &frame->codec;
