@@ -1,19 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the rows of a slot for a backup, checks them, and builds a slot from such rows in a restore.
  *
- * The rows begin with the catalog, which says what exists: the values of the slot, the channels, their deleted
+ * The rows begin with the *catalog*, which says what exists: the values of the slot, the channels, their deleted
  * ranges, the delete log, the index of edited messages, dedup rows, users and jobs. The messages follow.
  *
  * A differential backup leaves out what has not changed since its full backup: older messages, their dedup rows, and
  * the slot's *old records*. These are the older delete records, and the jobs that have not changed.
  *
  * `rows` are encoded as in a chunk (wire/chunk.h). Rows from a file are not trusted. All functions can return
- * ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log.
- * - An *undo* is a restore from a backup that takes back chosen deletes.
- * - A *source* is a backup or a data directory that a restore reads. */
+ * ERR_CORRUPT and ERR_DISK_FAILED. Thread: each object is used by one thread at a time. */
 #ifndef MSG_BACKUP_H
 #define MSG_BACKUP_H
 
@@ -44,9 +39,9 @@ MUST_USE enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_r
                                   struct why *why);
 
 /* ---- checking the rows of a slot (catalog.c) -------------------------------------------------------- */
-/* A restore checks each of its sources (a backup or a data directory) with this code. It needs no store. It keeps
- * the channels, their deleted ranges and their edits in memory. Errors: also ERR_WRONG_FORMAT  a row is from a newer
- * build */
+/* A restore checks each of its sources with this code. It needs no store. It keeps the channels, their deleted ranges
+ * and their edits in memory.
+ * Errors: also ERR_WRONG_FORMAT  a row is from a newer build */
 struct msg_catalog;
 
 struct msg_catalog *msg_catalog_new(struct backup_scope scope);
@@ -58,8 +53,7 @@ MUST_USE enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows
 MUST_USE enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts counts, struct why *why);
 
 /* ---- building a slot (merge.c, channels.c, undo*.c) ------------------------------------------------- */
-/* For each source, the newest first: msg_merge_begin_source, msg_merge_add for its rows, and msg_merge_end_source. Then
- * msg_merge_end. The first source decides what exists, and the others supply what it lacks. The rows are not synced. */
+/* The first source decides what exists, and the others supply what it lacks. The rows are not synced. */
 struct msg_merge;
 
 struct msg_delete_id {
@@ -165,9 +159,8 @@ struct msg_spread_result {
  * Errors: those of msg_spread_check_hold, and of the store */
 MUST_USE enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct bytes hold,
                              struct msg_spread_result *ret, struct why *why);
-/* A restore can protect all channels from deletes with a legal hold, which msg_spread adds at the end. This function
- * checks beforehand that a hold with the name `hold` (empty: none) can be added. It reads only slot 0, so that the
- * restore can fail before it writes the other slots.
+/* Checks beforehand that msg_spread can add a hold with the name `hold` (empty: none). It reads only slot 0, so that
+ * the restore can fail before it writes the other slots.
  * Errors: ERR_CONFLICT  the name is taken, or there are HOLDS_MAX holds already; any error of reading the store */
 MUST_USE enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct why *why);
 

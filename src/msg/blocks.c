@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps in memory which users are blocked in which slots (blocks.h). A user is usually blocked in every slot. So there
- * is a single map of users, and each user has one bit for each slot.
- *
- * Terms: A *blocked* user is one whose new messages are refused. A *slot* is one shard of the channels, with its own
- * Raft log. */
+ * is a single map of users, and each user has one bit for each slot. */
 #include "msg/blocks.h"
 
 #include <pthread.h>

@@ -1,20 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The query for the changes of a channel since the position of a reader. Pages, tails, sync and the feed all use it.
+/* The query for the changes of a channel since the position of a reader. Pages, tails, sync and the feed all use it.
  *
  * A reader applies each answer in this order: it replaces the messages of `edited`, drops the seqs of `deleted` and
  * `records`, and stores `messages`, overwriting any message with the same seq. It then asks again with `next` until
  * `more` is false. After that it holds no deleted message and no replaced text, however old its position was. An answer
  * may list edits and deletes of seqs that the reader does not hold.
  *
- * A history is the period between two restores of a cluster, and is identified by a number (node_history). Log indexes
- * and seqs of different histories cannot be compared, so a position of another history is an error.
+ * A history is identified by a number (node_history). Log indexes and seqs of different histories cannot be compared,
+ * so a position of another history is an error.
  *
- * Slices and arrays of answers are in the arena that the caller passes. Thread: any.
- *
- * Terms: A *reader* is a client that follows the changes of a channel. Its *position* says how much of the channel
- * it knows. A *seq* is the number of a message in its channel.
- */
+ * Slices and arrays of answers are in the arena that the caller passes. Thread: any. */
 #ifndef MSG_CHANGES_H
 #define MSG_CHANGES_H
 

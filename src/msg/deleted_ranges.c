@@ -1,19 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Searches a channel in which deletes have left gaps, for example for the last message at or before a given seq. The
+/* Searches a channel in which deletes have left gaps, for example for the last message at or before a given seq. The
  * cost of a search does not depend on how much was deleted.
  *
  * Until a compaction, RocksDB keeps each removed row and its tombstone, and an iterator steps over them one by one. So
  * no search here uses an iterator to cross deleted seqs. The deleted ranges give the seq of the next message, and the
  * search reads it directly. Seqs after last_seq of the channel row are never deleted, because each delete writes that
- * row.
- *
- * Terms:
- * - A *seq* is the number of a message in its channel.
- * - A *deleted range* is a row that says that the seqs from A to B are deleted.
- * - The *channel row* (rows.row) has the counts of a channel. A send does not write it, so its last_seq can be old.
- * - A *tombstone* is RocksDB's record that a row was removed.
- */
+ * row. */
 #include "msg/inner.h"
 
 enum { STEPS_MAX = 8 }; /* beyond this many iterator steps, a seek is faster */

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Encodes and decodes the cursor of GET /v1/changes, which a client sends back to continue where its last reply ended.
+/* Encodes and decodes the cursor of GET /v1/changes.
  *
  * Format (v is a varint): u8 version, le64 cluster, le64 filter, v origin, v slot count, the slots, the scan, le32
  * CRC32C.
@@ -8,16 +7,7 @@
  * The slots are a list of varints. An even value n stands for n / 2 slots that are not included. An odd value is one
  * included slot: its log index is given as the difference from that of the previous included slot, with the sign in bit
  * 1 and the magnitude in the higher bits. The scan is u8 phase and, unless the phase is 0, u8 missed_records, v slot,
- * v target, v last_item, the position, and v last_forget_index.
- *
- * Terms:
- * - The *feed* is one stream of the messages and deletes of many channels.
- * - A *slot* is one shard of the channels, with its own Raft log.
- * - A *cursor* says how far a client has read the feed: one log index for each slot that it *includes*.
- * - `cluster` is the cluster's id, which is never 0. `filter` is a hash of the feed's filter, and `origin` says where
- *   the feed began.
- * - A *scan* reads the rows of a slot, when the changes since the cursor are no longer in memory (struct feed_scan).
- */
+ * v target, v last_item, the position, and v last_forget_index. */
 #include "msg/feed.h"
 
 #include "base/crc.h"

@@ -31,9 +31,9 @@ enum feed_phase {
     FEED_NUMBERS,  /* sends the numbers of forgotten channels (FEED_FORGET) */
 };
 
-/* The progress of a scan. The feed normally finds changes in an in-memory list (recent.h). If that list does not reach
- * back to the reader's log index, the feed scans the slot's rows instead. A cursor stays valid if its scan is dropped:
- * the scan then starts again. */
+/* The progress of a *scan*. The feed normally finds changes in an in-memory list (recent.h). If that list does not
+ * reach back to the reader's log index, the feed scans the slot's rows instead. A cursor stays valid if its scan is
+ * dropped: the scan then starts again. */
 struct feed_scan {
     uint8_t phase; /* enum feed_phase */
     /* The delete log has dropped records that the reader has not seen. FEED_CHANNELS makes up for that: it also sends

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: helpers for the seqs of a channel that have no message, because they were skipped (never
- * used, as after a restore; skipped.c) or deleted (deleted_ranges.c). Thread: any. */
+/* Private header of src/msg: helpers for the seqs of a channel that have no message, because they were skipped
+ * (skipped.c) or deleted (deleted_ranges.c). Thread: any. */
 #ifndef MSG_INNER_H
 #define MSG_INNER_H
 

@@ -1,25 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Copies the state of a slot to another replica: either a delta since a log index that the receiver has applied (the
- * base), or the full state. A source on the leader reads the rows from one snapshot. A sink on the receiver writes
- * them, and checks that they are complete. src/node chooses the kind, sends the chunks and limits the rate.
+/* Copies the state of a slot to another replica: either a delta since a log index that the receiver has applied (the
+ * *base*), or the full state. The *sender* on the leader reads the rows from one snapshot, whose applied index is the
+ * target. The *sink* on the receiver writes them, and checks that they are complete. src/node chooses the kind, sends
+ * the chunks and limits the rate.
  *
- * - Source: msg_source_open, msg_source_estimate, msg_source_start, then msg_source_next with the cursor of the
+ * - Sender: msg_source_open, msg_source_estimate, msg_source_start, then msg_source_next with the cursor of the
  *   previous chunk until it is done, then msg_source_end.
  * - Sink: msg_sink_begin, then msg_sink_rows for each chunk in order, then msg_sink_finish. The caller writes and syncs
  *   the batches that msg_sink_begin and msg_sink_finish fill. After a restart, call msg_sink_resume.
  *
- * A cursor is opaque and has at most WIRE_CURSOR_MAX_BYTES; empty: the beginning. The chunks of a session are numbered
- * from 0. All functions return ERR_CORRUPT or ERR_DISK_FAILED if a read or write fails.
- * Thread: a source is used by one thread at a time, a sink by the apply thread.
- *
- * Terms:
- * - This copying is called an *install*. A *chunk* is the rows that are sent in one piece, and its *cursor* says where
- *   the next one begins.
- * - A *session* is one install. Its *marker* is a row that says that it has begun and not ended.
- * - A *slot* is one shard of the channels, with its own Raft log.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- */
+ * A cursor says where the next chunk begins. It is opaque and has at most WIRE_CURSOR_MAX_BYTES; empty: the beginning.
+ * The chunks of a session are numbered from 0. All functions return ERR_CORRUPT or ERR_DISK_FAILED if a read or write
+ * fails.
+ * Thread: a sender is used by one thread at a time, a sink by the apply thread. */
 #ifndef MSG_INSTALL_H
 #define MSG_INSTALL_H
 
@@ -28,7 +21,7 @@
 
 enum msg_install_kind { MSG_INSTALL_DELTA = 1, MSG_INSTALL_FULL = 2 }; /* the same values as RAFT_DELTA and RAFT_FULL */
 
-/* ---- source ------------------------------------------------------------------------------------ */
+/* ---- sender ------------------------------------------------------------------------------------ */
 struct msg_source;
 
 struct msg_source_info {
@@ -43,7 +36,7 @@ struct msg_source_estimate {
     uint64_t full_rows, delta_rows;   /* approximate; delta_rows is UINT64_MAX if not possible */
 };
 
-/* Opens a source on a new snapshot, in constant time. Close the source before the store. */
+/* Opens a sender on a new snapshot, in constant time. Close the sender before the store. */
 MUST_USE enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret, struct why *why);
 void msg_source_close(struct msg_source *source); /* NULL is fine */
 void msg_source_info(const struct msg_source *source, struct msg_source_info *ret);
@@ -59,7 +52,7 @@ MUST_USE enum err msg_source_start(struct msg_source *source, enum msg_install_k
  * about max_bytes (0: the limits of a chunk), but at least one row if any is left. The same cursor always gives the
  * same rows. The caller then ends the chunk with chunk_out_end and *ret_cursor.
  * *ret_done: this is the last chunk. Send it even if it is empty, because the sink needs its cursor.
- * Errors: ERR_BAD_FORMAT  the cursor is not from this source
+ * Errors: ERR_BAD_FORMAT  the cursor is not from this sender
  */
 MUST_USE enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_t max_rows, size_t max_bytes,
                                   struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done, struct why *why);
@@ -89,10 +82,10 @@ struct msg_sink_info {
     uint64_t rows, bytes; /* received in this session */
 };
 
-/* Begins to receive an install. Adds to `batch` the initial progress and options->marker, which marks the slot as being
- * installed. For a full install, it also adds the removal of all rows of the slot. The caller writes and syncs `batch`
- * before it accepts the install, and applies no entries to the slot until the install is complete. Entries that are
- * already applied are flushed to the store first.
+/* Begins to receive an install. Adds to `batch` the initial progress and options->marker. For a full install, it also
+ * adds the removal of all rows of the slot. The caller writes and syncs `batch` before it accepts the install, and
+ * applies no entries to the slot until the install is complete. Entries that are already applied are flushed to the
+ * store first.
  *
  * A delta can replace an unfinished delta; a full install can replace any install. On success the caller owns *ret.
  * Errors: ERR_CONFLICT  a delta is not possible: the applied index is not between base and target, or the slot has an
@@ -115,15 +108,15 @@ MUST_USE enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *
  * because msg_sink_rows will get them too.
  * Thread: any */
 void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_t share, uint32_t shares);
-/* Checks that the install is complete, and matches `end`, the source's totals. Then adds the applied index, term and
+/* Checks that the install is complete, and matches `end`, the sender's totals. Then adds the applied index, term and
  * digest to batch, and the removal of the install marker and the progress. The caller writes and syncs batch, together
  * with its Raft state. After that, entries can be applied to the slot again. Only msg_sink_free may follow.
- * Errors: ERR_CORRUPT  the rows are incomplete or differ from those of the source. batch is unchanged. */
+ * Errors: ERR_CORRUPT  the rows are incomplete or differ from those of the sender. batch is unchanged. */
 MUST_USE enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, struct store_batch *batch,
                                   struct why *why);
-/* Discards this node's replica of a slot, so that only a full install can bring it back. Adds to `batch` the
- * removal of all its rows, and `marker`, which marks the slot as being installed. Entries that are already applied are
- * flushed to the store first. Apply no more entries to the slot until a full install is complete. */
+/* Discards this node's replica of a slot, so that only a full install can bring it back. Adds to `batch` the removal of
+ * all its rows, and `marker`. Entries that are already applied are flushed to the store first. Apply no more entries to
+ * the slot until a full install is complete. */
 MUST_USE enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct store_batch *batch,
                            struct why *why);
 /* Frees the memory only: msg_sink_resume can continue the install. NULL is fine. */

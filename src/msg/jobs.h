@@ -1,13 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The queries with which the leader of a slot runs its delete jobs, removes old ones, and proves deletes.
- * Thread: any.
- *
- * Terms:
- * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background.
- * - A *purge* removes deleted bytes from a node's files.
- * - An *erasure* is a delete whose bytes must be purged at once.
- * - A delete is *proven* when the slot has recorded that all nodes have applied or purged it (apply/proof.c).
- * - The *floor* is the log index up to which the records of old deletes, and ended jobs, are removed. */
+/* The queries with which the leader of a slot runs its delete jobs, removes old ones, and proves deletes
+ * (apply/proof.c).
+ * Thread: any. */
 #ifndef MSG_JOBS_H
 #define MSG_JOBS_H
 
@@ -55,7 +49,7 @@ struct msg_awaited {
 };
 /* Finds where the removal of old delete records and ended jobs must stop. Once the purge of an ended job, or of a
  * delete or edit with `erase`, is proven, a client can fetch a signed certificate for it. That needs the job's row or
- * the delete record, so these are "awaited" until some time after the proof. Sets *ret to the first awaited log entry
+ * the delete record, so these are *awaited* until some time after the proof. Sets *ret to the first awaited log entry
  * in (query->floor, query->max_index]. It may read all delete records in that range. Errors: those of the store */
 MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret);
 
@@ -65,10 +59,10 @@ struct msg_kept_query {
     uint64_t polled_index;            /* the poll says nothing about jobs that have changed after this log index */
     struct msg_period awaited_period; /* all jobs that some slot awaits began in this period */
 };
-/* Finds the first ended job that this slot must keep for the sake of other slots. The certificate of a job, a signed
- * statement that it is purged, needs the job's row in every slot. So the leader polls all slots for the jobs whose
- * certificates a client may still await (node/upkeep/job_poll.c), and passes the result in `query`. Sets *ret to the
- * log index of the job's last change, or to 0 if no job must be kept. Errors: those of the store */
+/* Finds the first ended job that this slot must keep for the sake of other slots. The certificate of a job needs the
+ * job's row in every slot. So the leader polls all slots for the jobs whose certificates a client may still await
+ * (node/upkeep/job_poll.c), and passes the result in `query`. Sets *ret to the log index of the job's last change, or
+ * to 0 if no job must be kept. Errors: those of the store */
 MUST_USE enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, uint64_t *ret);
 
 /* Reports whether all nodes have applied a delete, and whether and when they have purged it from their files. log_index
@@ -88,12 +82,7 @@ struct msg_unproven {
     uint64_t job_waiting_since_ms; /* since when the first job that has changed above proven.applied waits; 0: none */
 };
 /* The leader of a slot has to prove that all nodes have applied and purged each delete and each end of a job. This
- * function finds where that work must continue. In *ret, 0 means that nothing is waiting:
- * - unapplied: the log index of the first such entry that some node may not have applied yet.
- * - unpurged: the log index of the first such entry that some node may not have purged yet.
- * - unerased: like unpurged, but only for erasures (urgent deletes), and only a lower bound.
- * - job_waiting_since_ms: since when the first unapplied job has been waiting.
- * Errors: those of the store */
+ * function finds where that work must continue. Errors: those of the store */
 MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);
 
 #endif

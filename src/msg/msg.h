@@ -1,17 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The replicated state machine of all slots of a node: applies log commands and answers queries.
  *
- * It is deterministic: the same commands give the same rows and digests on every replica. Time and random
- * values come with the command.
- * Thread: one thread applies; queries run on any thread and read their own snapshot.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *seq* is the number of a message in its channel.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - An *install* copies the rows of a slot to a replica that is far behind. A *delta* copies only the changes.
- * - A *dedup row* remembers the client_msg_no of a message, so that a retry is recognized. */
+ * Thread: one thread applies; queries run on any thread and read their own snapshot. */
 #ifndef MSG_MSG_H
 #define MSG_MSG_H
 
@@ -34,8 +24,7 @@ struct msg *msg_new(const struct msg_options *options);
 /* Frees the state machine, but not its store. Changes that msg_apply_flush has not written are dropped. */
 void msg_free(struct msg *msg);
 
-/* Statistics of the cache of channel heads (the state of a channel that an append needs). Each miss costs reads from
- * the store. */
+/* Statistics of the cache of channel heads. Each miss costs reads from the store. */
 struct msg_cache_stats {
     uint64_t bytes, limit_bytes, hits, misses;
 };
@@ -74,7 +63,7 @@ struct msg_missing {
 };
 /* Call this before msg_apply, so that applying a command need not wait for the disk. Looks up the rows that the command
  * needs, in memory only, and changes nothing but caches. `encoded` is empty for an entry without a command. The open
- * batch must be empty, and the slot must not be receiving a copy from another node (an install).
+ * batch must be empty, and the slot must not be receiving an install.
  * Errors: ERR_WOULD_WAIT (some rows are only on disk; pass *ret to msg_read_missing), and those of
  * msg_check_needed_rows */
 MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_missing *ret,

@@ -1,17 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Remembers in memory which channels the latest log entries have changed, so that a reader of new messages and deletes
+/* Remembers in memory which channels the latest log entries have changed, so that a reader of new messages and deletes
  * knows which rows to read from the store.
  *
  * Each slot has a ring buffer, in which a new change replaces the oldest. The changes are also linked in chains by the
- * hash of their channel, so that recent_forget finds a channel's changes without reading the whole ring.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *seq* is the number of a message in its channel.
- * - A *change* is a delete or an edit, or a *run*: consecutive messages of one channel in one entry.
- * - To *forget* a channel is to remove it together with its name (its id), which must then leave the memory too.
- */
+ * hash of their channel, so that recent_forget finds a channel's changes without reading the whole ring. */
 #include "msg/recent.h"
 
 #include <pthread.h>
@@ -122,8 +114,8 @@ static void add_change(struct recent *recent, struct change_ring *ring, struct r
     change.hash = channel_hash(change.channel);
     change.channel.id.data = alloc_copy(change.channel.id.data, change.channel.id.len);
 
-    /* The change becomes the first of its hash chain. Changes are numbered as they arrive. A link is the number of a
-     * change plus 1, so that 0 can mean none. */
+    /* The change becomes the first of its hash chain. A link is the number of a change plus 1, so that 0 can mean
+     * none. */
     uint64_t *chain = &ring->chain_heads[change.hash % recent->ring_capacity];
     change.previous = *chain;
     *change_at(recent, ring, ring->end++) = change;
@@ -170,9 +162,8 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
     /* Record the removal of the channel as a change. The loop below erases the name from this change too. */
     add_change(recent, ring, (struct recent_change){.index = index, .channel = channel});
 
-    /* Walk the channel's hash chain, from the change just added to the oldest. Changes are numbered as they are added,
-     * and the ring still holds those from `first` to `end` - 1. A link is a change's number plus 1, so that 0 can end
-     * the chain. The walk also stops at a change that has left the ring. */
+    /* Walk the channel's hash chain, from the change just added to the oldest. The walk also stops at a change that has
+     * left the ring. */
     for (uint64_t link = ring->end; link > ring->first;) {
         struct recent_change *change = change_at(recent, ring, link - 1);
         if (change->hash == hash && channel_is_equal(change->channel, channel))

@@ -1,14 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Encodes and decodes the queries, answers and results that nodes exchange when they forward a request. Each *_fields
- * function both writes and reads its value, depending on the codec (base/codec.h). The last argument of
- * codec_u8, codec_u32, codec_u64 and codec_ranges is the highest value or count that reading accepts, and that of
- * codec_block the greatest length. codec_check makes reading fail unless its condition holds. The headers describe the
- * values.
- *
- * Terms: A *query* describes a read, and has an *answer*. A *result* is the outcome of a command, which is a write.
- * A *slot* is one shard of the channels, with its own Raft log.
- */
+/* Encodes and decodes the queries, answers and results that nodes exchange when they forward a request. base/codec.h
+ * explains the *_fields functions, and the headers describe the values. */
 #include "msg/remote.h"
 
 #include "base/codec.h"
@@ -19,7 +11,6 @@ enum { TEXT_MAX_BYTES = 256 }; /* of the error text in an answer */
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
-/* A query for one page of a channel's messages. */
 static void page_query_fields(struct codec *codec, struct msg_page_query *query)
 {
     codec_channel(codec, &query->channel, /* may_be_none */ false);
@@ -32,7 +23,6 @@ static void page_query_fields(struct codec *codec, struct msg_page_query *query)
     codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
 }
 
-/* A query for one page of the list of a slot's channels. */
 static void channels_query_fields(struct codec *codec, struct msg_channels_query *query)
 {
     /* The channel type is 0 to 255, or -1 for all types. Add 1 to send it as an unsigned number. */
@@ -47,7 +37,6 @@ static void channels_query_fields(struct codec *codec, struct msg_channels_query
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
-/* A query for the records of past deletes in a slot. */
 static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *query)
 {
     /* query->channel is NULL to ask for all channels. That is sent as a channel with an empty id. */
@@ -67,14 +56,12 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
-/* The place at which a count of expired messages continues within one channel. */
 static void ttl_place_fields(struct codec *codec, struct msg_ttl_place *place)
 {
     codec_u64(codec, &place->from_ms, UINT64_MAX);
     codec_bool(codec, &place->is_counted);
 }
 
-/* A delete request that is only tried out, to learn what it would remove. */
 static void preview_query_fields(struct codec *codec, struct msg_delete_request *query)
 {
     codec_channel(codec, &query->channel, /* may_be_none */ false);
@@ -96,8 +83,6 @@ static void client_msg_no_field(struct codec *codec, struct bytes *name)
     codec_block(codec, name, MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
 }
 
-/* Writes or reads a query that searches a slot for the messages that match a filter (`selection`), such as all messages
- * of one sender. `next` and `next_seq` say where the search continues after the previous answer. */
 static void selection_query_fields(struct codec *codec, struct msg_selection_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -118,7 +103,6 @@ void msg_position_fields(struct codec *codec, struct msg_position *position)
     codec_check(codec, msg_position_is_valid(position));
 }
 
-/* A client that follows a channel, and how much of the channel it knows. */
 static void reader_fields(struct codec *codec, struct msg_reader *reader)
 {
     codec_channel(codec, &reader->channel, /* may_be_none */ false);
@@ -127,7 +111,6 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
     CODEC_NUMBERS(codec, &reader->read_seq);
 }
 
-/* The filter of a consumer (a named reader of changes), and the log index that it has confirmed. */
 static void consumer_progress_fields(struct codec *codec, struct consumer_progress *progress)
 {
     codec_u32(codec, &progress->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
@@ -135,7 +118,6 @@ static void consumer_progress_fields(struct codec *codec, struct consumer_progre
     CODEC_NUMBERS(codec, &progress->confirmed, &progress->id);
 }
 
-/* A query for what has changed in some channels. Each of `readers` names a channel, and how far the client has read. */
 static void changes_query_fields(struct codec *codec, struct msg_changes_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -157,7 +139,6 @@ static void feed_progress_fields(struct codec *codec, struct feed_progress *prog
     codec_channel(codec, &progress->scan_channel, /* may_be_none */ true);
 }
 
-/* A query for the next events of a slot's change feed: the stream of its new messages, edits and deletes. */
 static void feed_query_fields(struct codec *codec, struct feed_query *query)
 {
     /* The channel type is 0 to 255, or -1 for all types. Add 1 to send it as an unsigned number. */
@@ -226,9 +207,6 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         return true;
     case MSG_QUERY_RULES:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-        /* This query returns the slot's retention rules. It can also count the messages that would be deleted under a
-         * new rule, or without a certain legal hold (a ban on deletes). Counting can take several queries: ttl_place
-         * and `after` say where the previous query has stopped. */
         codec_bool(codec, &query->rules.tries_rule);
         if (query->rules.tries_rule)
             retention_rule_fields(codec, &query->rules.rule);
@@ -343,12 +321,11 @@ static void channels_fields(struct codec *codec, struct msg_channels *channels)
     codec_check(codec, !channels->more || channels->count > 0);
 }
 
-/* A record of the delete log, which says what one delete has removed. */
 static void record_fields(struct codec *codec, struct msg_delete_record *record)
 {
     codec_u32(codec, &record->slot, SLOTS_MAX - 1);
     codec_channel(codec, &record->channel, /* may_be_none */ true);
-    /* A channel that was removed together with its name has a trace in place of its id. */
+    /* A forgotten channel has a trace in place of its id. */
     if (record->channel.id.len == 0)
         codec_trace(codec, &record->trace);
     codec_ranges(codec, &record->ranges, &record->ranges_count, DELETE_RANGES_MAX);
@@ -356,8 +333,7 @@ static void record_fields(struct codec *codec, struct msg_delete_record *record)
     fields_codec(codec, delete_origin_fields(&record->origin));
 }
 
-/* A delete record in a list. It must say which messages it is about: by its ranges, or by its demand, which is what a
- * request such as "keep the newest 100" has asked for. */
+/* A delete record in a list. It must say which messages it is about: by its ranges, or by its demand. */
 static void listed_record_fields(struct codec *codec, struct msg_delete_record *record)
 {
     record_fields(codec, record);
@@ -405,7 +381,6 @@ static void selected_fields(struct codec *codec, struct msg_selected *selected)
     CODEC_NUMBERS(codec, &selected->next_seq, &selected->applied_index, &selected->held_empty_channels);
 }
 
-/* The status of a delete job, which deletes all messages of a slot that match a filter (`selection`). */
 static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
 {
     codec_u32(codec, &job->slot, SLOTS_MAX - 1);
@@ -440,9 +415,6 @@ static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
     CODEC_NUMBERS(codec, &deletes->next_index, &deletes->floor, &deletes->applied_index);
 }
 
-/* Writes or reads the answer to a client that asks what has changed in one channel: new, edited and deleted messages. A
- * position says how much of the channel the client knows. `start` is its position once it has received `deleted` and
- * `edited`, and `next` its position after the whole answer. */
 static void change_fields(struct codec *codec, struct msg_change *change)
 {
     codec_err(codec, &change->err);
@@ -467,10 +439,6 @@ static void changes_fields(struct codec *codec, struct msg_changes *changes)
     CODEC_NUMBERS(codec, &changes->bytes, &changes->applied_index);
 }
 
-/* One event of the change feed, the stream of a slot's changes. Its content depends on its kind:
- * - FEED_MESSAGE, FEED_EDIT: a channel, and the new or edited message.
- * - FEED_DELETE: a channel, and the ranges of the deleted messages.
- * - FEED_FORGET: removed channels, as ranges of their numeric ids. Their names are erased, so `channel` is empty. */
 static void event_fields(struct codec *codec, struct feed_event *event)
 {
     codec_u8(codec, &event->kind, /* max */ FEED_FORGET);

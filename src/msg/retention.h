@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The retention queries: which messages of a channel have expired, and when the channel must be checked next. The
- * leader of a slot (node/upkeep/expiry.c) runs them and proposes the commands that they return. Thread: any.
- *
- * Terms: *Retention* deletes messages by limits on their age, number or size. A *ttl* is the time to live of one
- * message, and the *ttl index* lists the messages that have one.
- */
+/* The retention queries: which messages of a channel have expired, and when the channel must be checked next. The
+ * leader of a slot (node/upkeep/expiry.c) runs them and proposes the commands that they return. Thread: any. */
 #ifndef MSG_RETENTION_H
 #define MSG_RETENTION_H
 
@@ -36,9 +31,9 @@ struct msg_due {
 };
 
 typedef void msg_on_due(void *arg, uint32_t slot, const struct msg_due *due);
-/* The retention scheduler plans when to check each channel for expired messages. A change such as a lower limit can
- * make messages expire sooner than planned, so it queues a notification. This function calls on_due for each queued
- * notification, and empties the queue. If on_due is NULL, the notifications are discarded.
+/* A change such as a lower limit can make messages expire sooner than planned, so it queues a notification for the
+ * retention scheduler. This function calls on_due for each queued notification, and empties the queue. If on_due is
+ * NULL, the notifications are discarded.
  *
  * A change is already in the store when its notification is queued. Nothing is queued before the first call of this
  * function. A notification with an empty channel id means that the slot's rules have changed, and concerns all its

@@ -1,15 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The part of types.h for deletes across channels: the query for the messages of a selection (base/selection.h), and
- * the state of the jobs that delete them.
- *
- * Terms:
- * - A *selection* says which messages to delete: by users, channels and time. A *job* deletes them in the background.
- * - A *slot* is one shard of the channels, with its own Raft log.
- * - A *consumer* is a named reader of changes. It *confirms* the log index up to which it has processed a slot.
- * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
- * - A *purge* removes deleted bytes from a node's files.
- */
+/* The part of types.h for deletes across channels: the query for the messages of a selection (base/selection.h), and
+ * the state of the jobs that delete them. */
 #ifndef MSG_SELECTION_TYPES_H
 #define MSG_SELECTION_TYPES_H
 
@@ -112,7 +103,7 @@ static inline uint64_t msg_job_index_to_confirm(const struct msg_delete_job *job
     return job->is_elsewhere ? 0 : MAX(job->log_index, job->last_index);
 }
 
-/* The place of a job in a list. Lists descend, by `major` and then by `minor`. */
+/* The sort key of a job in a list. Lists descend, by `major` and then by `minor`. */
 struct msg_job_place {
     uint64_t major, minor;
 };
@@ -161,10 +152,10 @@ struct msg_jobs_query {
     bool skips_damaged;       /* a damaged job does not fail the query: see msg_delete_jobs.has_damaged */
     /* For lists in pages: */
     struct bytes operator_name; /* only the jobs of this operator; empty: of all */
-    struct msg_job_place below; /* only the jobs below this place */
+    struct msg_job_place below; /* only the jobs below this sort key */
 };
 
-/* Returns the place of a job in a list that comes in pages. Except in NEWEST, it is the same in all slots. */
+/* Returns the sort key of a job in a list that comes in pages. Except in NEWEST, it is the same in all slots. */
 static inline struct msg_job_place msg_job_place_of(uint8_t list, const struct msg_delete_job *job)
 {
     if (list == MSG_JOBS_NEWEST)
@@ -176,7 +167,7 @@ struct msg_delete_jobs {
     const struct msg_delete_job *items;
     uint32_t count;            /* of a page: at most MSG_JOBS_PAGE_MAX */
     bool more;                 /* the page has ended early. This can be set even if it has no jobs */
-    struct msg_job_place last; /* with `more`: the list continues below this place */
+    struct msg_job_place last; /* with `more`: the list continues below this sort key */
     bool has_damaged;          /* damaged jobs are left out. WITH_IDS has an item with is_damaged for each */
     uint64_t applied_index;
 };

@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Keeps the list of the seqs that a channel has skipped. Say a backup ends at seq 100, but the channel went on to seq
+/* Keeps the list of the seqs that a channel has skipped. Say a backup ends at seq 100, but the channel went on to seq
  * 120. After a restore, new messages must not reuse 101 to 120, so the channel continues well above 100. The skipped
  * seqs are stored like deleted ones, so that reads pass over them. This list tells the two apart, so that skipped seqs
  * are not reported as deleted messages.
  *
- * Format: for each range, le64 start and le64 end (inclusive), ascending.
- *
- * Terms: A *seq* is the number of a message in its channel. `skipped` is the encoded list, as the channel's row
- * stores it.
- */
+ * Format: for each range, le64 start and le64 end (inclusive), ascending. */
 #include "msg/inner.h"
 
 enum { RANGE_BYTES = 16 };

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * A sweep finds the senders who have no message left in a channel, in all channels of a slot. The leader of the slot
+/* A sweep finds the senders who have no message left in a channel, in all channels of a slot. The leader of the slot
  * (node/upkeep/sender_sweep.c) runs it step by step, and proposes the DROP_SENDERS commands that it returns.
  *
  * A step reads a few thousand rows at most. No snapshot and no iterator stays open between two steps, so a sweep delays
  * no purge. It may miss what changes while it runs; the next sweep finds that. Free a sweep if an install replaces the
  * rows of its slot.
  *
- * Thread: any, but one at a time for each sweep.
- */
+ * Thread: any, but one at a time for each sweep. */
 #ifndef MSG_SWEEP_H
 #define MSG_SWEEP_H
 

@@ -1,16 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The types that src/msg shares with its callers: results of commands, queries, and their answers. Slices and arrays
- * are in the arena that the caller passes.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log.
- * - A *seq* is the number of a message in its channel.
- * - A *purge* removes deleted bytes from a node's files.
- * - An *erasure* is a delete whose bytes must be purged at once.
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - The *floor* is the log index up to which old records may have been removed from the delete log.
- */
+/* The types that src/msg shares with its callers: results of commands, queries, and their answers. Slices and arrays
+ * are in the arena that the caller passes. */
 #ifndef MSG_TYPES_H
 #define MSG_TYPES_H
 

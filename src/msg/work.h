@@ -7,7 +7,7 @@
 #include "store/store.h"
 
 /* A command stops when it has reached one of these budgets, and a later command does the rest. All replicas must stop
- * at the same place. So they need the same values, and count only what is in the rows, whatever they have cached. */
+ * at the same point. So they need the same values, and count only what is in the rows, whatever they have cached. */
 enum {
     /* APPEND, DELETE: the payloads of the stored messages that it reads. An APPEND above this stores nothing */
     WORK_PAYLOAD_BYTES = 32 << 20,

@@ -1,22 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Keeps the thread that applies commands from waiting for the disk. Before a command is applied, this file looks up the
+/* Keeps the thread that applies commands from waiting for the disk. Before a command is applied, this file looks up the
  * rows that the command needs, in memory only. If some rows are only on disk, other threads load them first.
  *
  * head.c caches the heads of channels, and users.c the user rows that exist. This file adds msg->absent, a cache of
  * the ids of dedup rows and user rows that do not exist, because most lookups of an append find nothing. That cache
  * is direct-mapped: a new id may evict another at any time. Invariant: a row in `absent` is neither in the store nor
- * in the open batch.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
- * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
- * - A *part* of an append has its messages for one channel.
- * - An *original* is the seq and time that an imported message brings from its source.
- */
+ * in the open batch. */
 #include <stdlib.h>
 
 #include "msg/apply/users.h"

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Applies the command APPEND, which adds messages to the end of channels and gives each message its number (seq).
+/* Applies the command APPEND, which adds messages to the end of channels and gives each message its seq.
  *
- * The command comes in one entry of the Raft log, and has one or more parts. Each part has messages for one channel.
- * All changes of the entry must reach the store in one atomic write (a batch), so it is applied in two phases:
+ * The command has one or more parts, each for one channel. All changes of the entry must reach the store in one atomic
+ * write, so it is applied in two phases:
  *
  *   look_up_all  reads each part's head, and the dedup rows of all messages with a client_msg_no. A read may
  *                first have to write the open batch, so no change of this entry may be in that batch yet.
  *   store_all    finds the result of each message, and stores the messages. It reads nothing and cannot fail.
  *
- * An imported message can bring its *original* seq and time from its source. If the channel is already past that seq
- * or import position, original.c decides the result. For any other message, the first case that matches decides:
+ * An imported message can bring its original seq and time. If the channel is already past that seq or import position,
+ * original.c decides the result. For any other message, the first case that matches decides:
  *   1. The client_msg_no is known: the result of the first request, or CLIENT_MSG_NO_REUSED if the payload differs.
  *      This comes first so that a retry has the same result, whatever its conditions. An imported channel can contain
  *      a client_msg_no twice, so an imported message can be exempt from this rule (original_is_new).
@@ -18,12 +18,12 @@
  *      original seq that is not the next one.
  *   3. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if the original time is out of bounds. If the message has an import
  *      position and no seq, a time that is too early is raised to that of the last message instead.
- *   4. USER_BLOCKED if the sender is blocked (users.c). An imported message becomes a hole (a deleted seq) instead.
+ *   4. USER_BLOCKED if the sender is blocked (users.c). An imported message becomes a hole instead.
  *   5. The message is stored.
  *
- * If the leader expects that a message will not be stored, for example because its sender is blocked, it *withholds*
- * the payload from the log (withhold.c). Case 1 then cannot compare payloads, so a known client_msg_no always counts as
- * a retry. If the message could be stored after all (the block was lifted), all messages of the command fail with BUSY,
+ * If the leader expects that a message will not be stored, for example because its sender is blocked, it withholds the
+ * payload from the log (withhold.c). Case 1 then cannot compare payloads, so a known client_msg_no always counts as a
+ * retry. If the message could be stored after all (the block was lifted), all messages of the command fail with BUSY,
  * and the client sends them again.
  *
  * In an atomic command, one error prevents all messages from being stored. The others then fail with
@@ -35,23 +35,7 @@
  *
  * A message with an original timestamp keeps it (but see case 3). Any other message gets the time of the command or, if
  * the channel's last message is later because a clock was ahead, the time of that message plus 1 ms. So timestamps
- * never decrease within a channel, and do not depend on the clock of the replica.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *seq* is the number of a message in its channel.
- * - A message's *position* is its index in the entry, counted through all parts. It indexes the plan's arrays.
- * - An *original* has what an import adds to a message, and the flag is_withheld. An ordinary message's is all zeros.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
- * - A *deleted range* is a row that says that the seqs from A to B are deleted.
- * - A *hole* is a range of seqs that a channel gets without messages. It is stored as a deleted range.
- * - The *import position* of a channel says how far an import has come. A count of 0 means that there is none.
- * - A *forgotten* channel was removed together with its name (forget.c).
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
- *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
- * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c). */
+ * never decrease within a channel, and do not depend on the clock of the replica. */
 #include <string.h>
 
 #include "msg/apply/expiry.h"
@@ -146,7 +130,7 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
         return err;
 
     /* A message with a known client_msg_no is normally a retry only if it has the same payload as before. If the leader
-     * has left out (withheld) the payload, there is nothing to compare, so the message counts as a retry. */
+     * has withheld the payload, there is nothing to compare, so the message counts as a retry. */
     if (has_client_msg_no(message) && original->is_withheld)
         ret_hit->has_other_payload = false;
 
@@ -338,8 +322,6 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     }
     assert(head->exists);
 
-    /* A channel can be set to delete all its messages when the last one gets too old. An import begins with the oldest
-     * messages, and would trigger that delete. So postpone the delete, by advancing a time in the channel's row. */
     if (extend_idle_protection(slot, head, original, entry->command->time_ms))
         head_put_row(msg, slot, head, entry->index);
 
@@ -348,7 +330,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
         .timestamp_ms = timestamp_for(head->last_timestamp_ms, original, entry->command->time_ms),
         .body = *message,
     };
-    /* An imported message may have been edited in its source. That edit cannot be earlier than the message. */
+    /* An imported message may have been edited before the import. That edit cannot be earlier than the message. */
     if (message->edits > 0)
         row.body.edited_ms = MAX(message->edited_ms, row.timestamp_ms);
     row.body.expire_s = expire_s_for(message, original, row.timestamp_ms);
@@ -357,8 +339,6 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     assert(original->seq == 0 || original->seq == seq);
     assert_in_tests(row.timestamp_ms >= head->last_timestamp_ms);
 
-    /* The row carries the total size and hash of all messages up to this one. A delete gets the size and hash of a
-     * range from the difference of two such totals, without reading the messages between them. */
     struct hash128 hash = row_message_hash(slot->id, head->channel, seq, &row);
     row.totals.bytes = head->totals.bytes + message->payload.len;
     row.totals.digest = hash128_add(head->totals.digest, hash);
@@ -447,8 +427,8 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         if (!hit->found && plan->client_msg_no_count > 1)
             dedup_find_in_batch(msg, message, hit);
         if (hit->found && original_is_new(original, hit)) {
-            /* The source of an import has used one client_msg_no for two messages. Store this one too, but without a
-             * dedup row. */
+            /* The imported channel has used one client_msg_no for two messages. Store this one too, but without a dedup
+             * row. */
             hit = NULL;
         } else if (hit->has_other_payload) {
             result->err = ERR_CLIENT_MSG_NO_REUSED;
@@ -475,7 +455,7 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* An import passes on a gap in its source's seqs as a pseudo-message with end_seq set. It becomes a hole. */
+    /* An import passes on a gap in the imported seqs as a pseudo-message with end_seq set. It becomes a hole. */
     if (original->end_seq != 0) {
         store_hole(msg, slot, part, entry, plan, original, position);
         return;
@@ -489,9 +469,8 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* The leader withholds the payload of a message that it expects to be refused, to keep erased text out of the Raft
-     * log. If the message has passed the checks after all, there is nothing to store. ERR_BUSY makes the client send it
-     * again. */
+    /* If a withheld message has passed the checks after all, there is nothing to store. ERR_BUSY makes the client send
+     * it again. */
     if (original->is_withheld) {
         result->err = ERR_BUSY;
         return;
@@ -641,9 +620,8 @@ static void fail_atomic(uint32_t slot, const struct append_plan *plan)
     }
 }
 
-/* Returns whether the command lacks a payload that it needs. The leader takes a payload out of the command (withholds
- * it) if the sender is blocked, or if an import will skip the message. That reason can be gone when the command is
- * applied, for example because the sender was unblocked in between. */
+/* Returns whether the command lacks a payload that it needs. The reason for withholding it can be gone when the command
+ * is applied, for example because the sender was unblocked in between. */
 static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
     if (plan->originals_found == NULL) /* no message is imported or withheld */
@@ -724,8 +702,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
 
     /* The second phase. Three cases store nothing:
      * - The first phase has given up.
-     * - The leader has removed a payload from the command because it expected a refusal, but the reason is gone. For
-     *   example, the sender was blocked, and has been unblocked since. ERR_BUSY makes the client send again.
+     * - The leader has withheld a payload that is needed after all. ERR_BUSY makes the client send again.
      * - One message of an atomic append would fail. That must be known first, because store_all cannot be undone. */
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.latest_tails = plan.originals_found != NULL ? map_new() : NULL; /* for the holes of an import */

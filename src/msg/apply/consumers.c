@@ -1,22 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Applies CONSUMER, the command that creates a consumer, moves its cursor, or removes it.
  *
- * All consumers are stored in one value of slot 0, so the digest, installs and backups cover them. The value stays
- * when the last consumer is removed, because a delta cannot remove a slot value. No other state depends on the
- * consumers: delete records and messages are removed even if a consumer has not read them.
+ * All consumers are stored in one value of slot 0, so the digest, installs and backups cover them. The value stays when
+ * the last consumer is removed, because a delta cannot remove a slot value. No other state depends on the consumers:
+ * delete records and messages are removed even if a consumer has not read them.
  *
- * Terms:
- * - A *consumer* is a named reader of the feed, the stream of the changes of many channels. Its *cursor* says, for each
- *   slot, up to which log index it has confirmed the changes.
- * - `stated` is a consumer as a client's request describes it. Its `cluster` is an id that each restore changes.
- *   A stored consumer has a member `stated` too, with what the earlier requests have said.
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *slot value* is a small row that belongs to the whole slot.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - An *install* copies the rows of a slot to a replica that is far behind. A *delta* copies only the changes.
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one.
- * - A *forgotten* channel was removed together with its name (forget.c). */
+ * `stated` is a consumer as a client's request describes it. A stored consumer has a member `stated` too, with what the
+ * earlier requests have said. */
 #include <string.h>
 
 #include "msg/apply/state.h"
@@ -105,7 +95,7 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
     struct consumer stated = command->stated;
     uint64_t time_ms = entry->command->time_ms;
 
-    /* The list is sorted by name. `at` becomes the place of this consumer, or the place where it belongs. */
+    /* The list is sorted by name. `at` becomes the index of this consumer, or the index where it belongs. */
     uint32_t at = 0;
     while (at < consumers->count && bytes_compare(consumers->items[at].stated.name, stated.name) < 0)
         at++;

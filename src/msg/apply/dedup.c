@@ -1,33 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Recognizes a message that a client sends again, for example after a timeout, so that it is stored only once. This
- * works for a message to which the sender has given an id, the client_msg_no.
+/* Recognizes a message that a client sends again, for example after a timeout, so that it is stored only once. This
+ * works for a message with a client_msg_no.
  *
  * Such a message has a dedup row (seq, log index, position in the log entry) with the key (generation, channel, hash of
- * from_uid and client_msg_no). Deleting the message does not remove the row. A retry of a deleted message therefore
- * stores nothing, and its result is `duplicate` and `deleted`. The row must reveal nothing about a deleted payload, so
- * the payload of a retry is compared with the stored message instead. After a delete or an edit, any payload counts as
- * a retry.
+ * from_uid and client_msg_no). That hash is the row's *id*. Deleting the message does not remove the row. A retry of a
+ * deleted message therefore stores nothing, and its result is `duplicate` and `deleted`. The row must reveal nothing
+ * about a deleted payload, so the payload of a retry is compared with the stored message instead. After a delete or an
+ * edit, any payload counts as a retry.
  *
- * Rows expire in groups, called generations. New rows belong to the newest generation, and a lookup searches all live
- * generations, newest first. The command DEDUP_GENERATION starts a new generation. It also drops each generation whose
- * successor started at least one dedup window ago, because all its rows are then older than the window.
+ * New rows belong to the newest generation, and a lookup searches all live generations, newest first. The command
+ * DEDUP_GENERATION starts a new generation. It also drops each generation whose successor started at least one dedup
+ * window ago, because all its rows are then older than the window.
  *
  * msg->fresh holds the rows that are only in the open batch, so that an early retry does not force a write of the
- * batch.
- *
- * Terms:
- * - A *seq* is the number of a message in its channel. from_uid is the message's sender.
- * - The *first message* is the one that a retry repeats. The *id* of a dedup row is the hash in its key.
- * - Two *caches of ids* save reads: msg->absent has ids without a row, and slot->ids has the ids of each generation.
- * - The *dedup window* is the time for which a retry must be recognized.
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - A *forgotten* channel was removed together with its name (forget.c).
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one.
- */
+ * batch. */
 #include <string.h>
 
 #include "msg/apply/state.h"

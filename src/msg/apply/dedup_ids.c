@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Saves disk reads in the check whether a sent message is a retry. That check searches the store for a dedup row
+/* Saves disk reads in the check whether a sent message is a retry. That check searches the store for a dedup row
  * with the message's id, and rarely finds one. So this file keeps the ids of the dedup rows in memory, in one set
  * for each generation. If an id is not in the set, the generation need not be searched.
  *
@@ -10,15 +9,8 @@
  *
  * The sets share their memory with the cache of channel heads (head.c). They take at most a quarter, because a
  * missing head costs more reads than a missing id. A table that cannot grow becomes a Bloom filter of the same size,
- * which holds any number of ids: with ten times as many ids as the table could hold, one send in seven reads the store.
- *
- * Terms:
- * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
- * - A *generation* is the dedup rows of one period of time, which expire together.
- * - A *slot* is one shard of the channels, with its own Raft log.
- * - A *head* is the state of a channel that is needed to add a message.
- * - An *install* brings a replica up to date with rows from another node.
- */
+ * which holds any number of ids: with ten times as many ids as the table could hold, one send in seven reads the
+ * store. */
 #include <stdlib.h>
 
 #include "msg/apply/state.h"

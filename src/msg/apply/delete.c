@@ -6,36 +6,19 @@
  * the channel row, and adds a record to the delete log. Stored deleted ranges never overlap or touch: a new range is
  * merged with its neighbours, and replaces them.
  *
- * The deleted messages are not read. Each message row has the running totals (bytes and digest) of its channel, and
- * a deleted range keeps the totals at both of its edges. The difference between the totals at the end of a range and
- * those before its start is what the delete removes. So deleting 10,000 messages reads two rows. Only edited
- * messages are visited one by one, because an edit does not update the totals (edit.c).
+ * The deleted messages are not read. Each message row has the running totals of its channel, and a deleted range keeps
+ * the totals at both of its edges. The difference between the totals at the end of a range and those before its start
+ * is what the delete removes. So deleting 10,000 messages reads two rows. Only edited messages are visited one by one,
+ * because an edit does not update the totals (edit.c).
  *
  * A request may find that an earlier delete has already removed its messages. If an operator later undoes the earlier
- * delete, these messages must stay deleted. So the request leaves a *note*: a record in the delete log that changes
- * nothing in the channel. A repetition of the request adds no second note, so that retries cannot fill the delete log.
- * A periodic trim asks for more at each run, so its note replaces the previous one.
+ * delete, these messages must stay deleted. So the request leaves a note in the delete log, which changes nothing in
+ * the channel. A repetition of the request adds no second note, so that retries cannot fill the delete log. A periodic
+ * trim asks for more at each run, so its note replaces the previous one.
  *
  * Other slots wait while a command is applied, so its work is limited (msg/work.h). If that is not enough, the command
  * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
- * command for the rest.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *seq* is the number of a message in its channel.
- * - A *deleted range* is a row that says that the seqs from A to B are deleted.
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - The *demand* of a request such as "keep the newest 100" is all that it asks to remove, even if that is gone
- *   already.
- * - *Skipped* seqs never had a message. A *hole* is a range of seqs that a channel gets without messages.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - A *purge* removes deleted bytes from a node's files.
- * - An *erasure* is a delete whose bytes must be purged at once.
- * - An *undo* is a restore from a backup that takes back chosen deletes.
- * - A *forgotten* channel was removed together with its name (forget.c).
- * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c). */
+ * command for the rest. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -520,16 +503,14 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
 {
     if (!record_is_note(record)) {
         /* A delete that has found messages is executed. So is an erasure whose messages are already deleted, because
-         * their bytes may still be in the files. But an expiry (an automatic delete of old messages) that has found no
-         * message writes nothing. Nor does a delete that covers no seqs at all. */
+         * their bytes may still be in the files. But an expiry that has found no message writes nothing. Nor does a
+         * delete that covers no seqs at all. */
         bool is_expiry = !delete_is_requested(&record->origin) && !record->origin.erases;
         bool needs_no_record = record->ranges_count == 0 || (is_expiry && record->deleted_count == 0);
         *ret = needs_no_record ? DELETE_REDUNDANT : DELETE_EXECUTED;
         return OK;
     }
 
-    /* A client has asked to delete messages that are already gone. Write a note, so that they stay deleted even if the
-     * earlier delete is undone. A repeated request needs no second note. */
     bool is_noted;
     enum err err = find_equal_note(msg, head, record, &is_noted, why);
     *ret = is_noted ? DELETE_REDUNDANT : DELETE_NOTED;
@@ -693,8 +674,8 @@ static bool may_be_for_forgotten_channel(const struct head *head, const struct c
     return head->last_seq == 0 && delete_is_requested(&command->delete_.origin);
 }
 
-/* Returns the command's demand. If it has only ranges, this makes a demand that covers them. A demand always begins at
- * seq 1, so the ranges 3-4 and 8-9 give "all up to seq 9". */
+/* Returns the command's demand (base/delete_origin.h). If it has only ranges, this makes a demand that covers them. A
+ * demand always begins at seq 1, so the ranges 3-4 and 8-9 give "all up to seq 9". */
 static struct delete_demand demand_of(const struct command_delete *delete_)
 {
     if (delete_->origin.demand.last_seq != 0)

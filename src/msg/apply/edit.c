@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Applies the command EDIT, which replaces the payload of a message. The old payload counts as deleted, so the edit
+/* Applies the command EDIT, which replaces the payload of a message. The old payload counts as deleted, so the edit
  * writes a delete record. That record tells purges, certificates, clients and restores about the old payload.
  *
  * The message row is written again, with a new salt. Its running totals (struct totals) do not change, because later
  * rows build on them. The difference between the new size and hash and those counted in the totals is the message's
- * "excess". The index of edited messages has a copy of the excess, so that a delete need not read messages. Deltas
- * and queries also use this index to find edited messages.
+ * *excess*. The index of edited messages has a copy of the excess, so that a delete need not read messages. Deltas and
+ * queries also use this index to find edited messages.
  *
  * The first case that applies gives the result:
  * 1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
@@ -14,22 +13,7 @@
  *    only an erasure: the record of any other edit would not make the nodes purge.
  * 3. VERSION_MISMATCH if the message has another version. So a late retry cannot bring a replaced payload back.
  * 4. USER_BLOCKED if the sender of the message is blocked.
- * 5. The payload is replaced.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *seq* is the number of a message in its channel.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - The *running totals* in a message row are the size and hash of all messages of the channel up to that one.
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
- *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
- * - An *erasure* is a delete whose bytes must be purged at once.
- * - A *delta* copies the changed rows of a slot to a replica that is far behind.
- * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
- */
+ * 5. The payload is replaced. */
 #include <string.h>
 
 #include "msg/apply/expiry.h"
@@ -50,9 +34,9 @@ static enum err message_read_error(const struct head *head, enum err err, uint64
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* An edit with `erase` repeats the message's last edit, and was therefore marked as a duplicate (a retry). But if the
- * last edit did not have `erase`, reporting success would promise an immediate purge that nobody has started. So this
- * function clears target->result.duplicate, unless the last edit's delete record still exists and shows an erasure. */
+/* An edit with `erase` repeats the message's last edit, and was therefore marked as a duplicate. But if the last edit
+ * did not have `erase`, reporting success would promise an immediate purge that nobody has started. So this function
+ * clears target->result.duplicate, unless the last edit's delete record still exists and shows an erasure. */
 static enum err check_duplicate_was_erasure(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
 {
     /* The lookup below sees only the store, so first write the pending changes to it. */

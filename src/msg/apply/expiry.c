@@ -6,18 +6,7 @@
  * No row stores when a channel is due for a retention check: the scheduler on the leader keeps that in memory. The
  * scheduler is notified of the few changes that can make a channel due earlier: a message with a ttl, a message in
  * an empty channel, a message that exceeds a size limit, new limits, and new rules or holds. A delete never makes a
- * channel due earlier.
- *
- * Terms:
- * - *Retention* deletes messages by limits on their age, number or size. A *rule* sets limits for many channels.
- * - A *ttl* is the time to live of one message. The *ttl index* lists the messages that have one.
- * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one.
- * - A *forgotten* channel was removed together with its name (forget.c). */
+ * channel due earlier. */
 #include "msg/apply/expiry.h"
 
 #include <stdlib.h>

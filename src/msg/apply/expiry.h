@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: retention rules, the ttl index (the messages that have their own expiry time), and
- * notifications. A notification tells the leader, through msg_take_due, that a channel is "due": it must be checked for
- * expired messages.
+/* Private header of src/msg: retention rules, the ttl index, and notifications. A notification tells the leader,
+ * through msg_take_due, that a channel is *due*: it must be checked for expired messages.
  * Thread: the apply thread, except rules_read and own_limits. */
 #ifndef MSG_APPLY_EXPIRY_H
 #define MSG_APPLY_EXPIRY_H

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Applies the command FORGET, which removes a channel whose messages are all deleted. The channel's name can be
+/* Applies the command FORGET, which removes a channel whose messages are all deleted. The channel's name can be
  * personal data, so afterwards no row may contain it. Each kind of row loses the name in its own way:
  *
  * - Delete records stay, with a struct channel_trace in place of the name.
@@ -11,32 +10,12 @@
  * - The channel row is removed. Its single deleted range stays under a pseudonym (store/forgotten.h), so that a new
  *   channel with this name uses no seq again. A last delete record says that the channel is gone, and causes a purge.
  *
- * A later request to delete messages of the channel finds nothing, and cannot leave a record. It *seals* the row of the
+ * A later request to delete messages of the channel finds nothing, and cannot leave a record. It seals the row of the
  * pseudonym instead, so that no undo brings these messages back. An erasure seals all of them at once.
  *
  * One command changes a limited number of rows. If more are left, the channel stays, and the caller sends another
  * command. The channel row stores the progress, so the next command does not step over the removed rows again. Each
- * intermediate state is valid, even if a new message then keeps the channel alive.
- *
- * Terms:
- * - The channel's *name* is its id, which can be personal data. Its *pseudonym* is a hash of the name, with name_key as
- *   the key. Its *trace* identifies it by a number.
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *seq* is the number of a message in its channel.
- * - A *deleted range* is a row that says that the seqs from A to B are deleted.
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
- * - A *generation* is the dedup rows of one period of time, which expire together.
- * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one.
- * - An *erasure* is a delete whose bytes must be purged at once.
- * - An *undo* is a restore from a backup that takes back chosen deletes.
- * - An *install* copies the rows of a slot to a replica that is far behind. A *delta* copies only the changes.
- * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
- */
+ * intermediate state is valid, even if a new message then keeps the channel alive. */
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 #include "store/forgotten.h"
@@ -146,8 +125,8 @@ enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel,
      * 50.
      *
      * A restore sets slot_base, say to 1000: a channel that was created after the backup is lost, and is assumed to
-     * have used at most that many seqs. A lost channel with this name could have used 51 to 1050, so the new one
-     * begins after the sum, 1050.
+     * have used at most that many seqs. A lost channel with this name could have used 51 to 1050, so the new one begins
+     * after the sum, 1050.
      *
      * If the last seq is huge, the sum could come too close to the highest possible seq. Then use the larger of the
      * two. */
@@ -283,8 +262,8 @@ static enum err remove_ttls(struct forget *forget)
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Removes the last rows of an empty channel: the channel row, its deleted range, and its rows in the index of expiry
- * times (ttls). Saves the last seq under a pseudonym, so that a new channel with the same name uses no seq again. */
+/* Removes the last rows of an empty channel: the channel row, its deleted range, and its rows in the ttl index. Saves
+ * the last seq under a pseudonym, so that a new channel with the same name uses no seq again. */
 static enum err remove_channel(struct forget *forget, const struct head *head)
 {
     struct msg *msg = forget->msg;

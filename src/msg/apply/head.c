@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Caches the latest state of channels (their *heads*), so that appending a message usually needs no read.
+/* Caches the heads of channels, so that appending a message usually needs no read.
  *
- * A head is the state of a channel that an append needs: the last seq, the last timestamp and the running totals. The
- * heads of recently used channels are in memory, so that an append reads no row. Other heads are loaded from the
- * channel row, and from the last message if it is newer than that row. Each delete writes the channel row, so last_seq
- * does not decrease when the newest messages are deleted.
+ * A head that is not in memory is loaded from the channel row, and from the last message if it is newer than that row.
+ * Each delete writes the channel row, so last_seq does not decrease when the newest messages are deleted.
  *
  * Invariant: if the open batch changes rows of a channel, the head of that channel is in the cache. Loading a head
  * therefore never misses changes of the open batch. heads_trim writes the batch before it evicts such a head. It runs
@@ -13,17 +10,7 @@
  *
  * Pages use the heads too, from other threads (head_copy). An entry changes a channel only after head_get, which raises
  * the head's valid_from above the applied index. So a head whose valid_from is not above the applied index of a
- * snapshot has not changed since that snapshot, and is not being changed now.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *applied index* of a slot is the log index of its last applied entry.
- * - A *seq* is the number of a message in its channel.
- * - The *running totals* are the size and hash of all messages that a channel has had.
- * - A *page* is the answer to a read of a channel's messages.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- */
+ * snapshot has not changed since that snapshot, and is not being changed now. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,14 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Refuses commands that would delete or edit something in a channel under a legal hold (base/hold.h). Only commands
  * change stored data, and msg_apply asks this file before it runs each command. So a hold also stops a delete that was
- * planned before the hold was set. Code that plans deletes checks the holds too, but only to avoid useless commands.
- *
- * Terms:
- * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
- *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables. */
+ * planned before the hold was set. Code that plans deletes checks the holds too, but only to avoid useless commands. */
 #include "msg/apply/state.h"
 
 /* Returns the channel from which a command removes a payload or a name, or NULL if it removes neither. */

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Keeps the state of delete jobs. A job deletes many messages in steps, for example all messages of one user. This file
- * applies DELETE_JOB, the command in the Raft log that begins, ends or cancels a job.
+/* Keeps the state of delete jobs, and applies DELETE_JOB, the command that begins, ends or cancels one.
  *
  * A job covers the messages of the log entries before its BEGIN. The leader proposes ordinary deletes for them, and
  * then END. END removes the job's users from the index of users (users.c), and their names from the job's own row,
@@ -13,30 +11,12 @@
  * because a later job finds the held messages through them. Someone must begin that job after the hold, which can take
  * years. So the slot keeps the row of the held job that long: see jobs_renew.
  *
- * An ended job loses its names, and keeps up to three lists of numbers, which reveal no name. Two tell an undo what the
- * job had selected: its channels, and its rows that remain in the index of users. The third has the channels in which
- * its users had written, so that the purge can skip all others.
+ * An ended job loses its *names*: the user names and the channel id or prefix in its selection, which can be personal
+ * data. It keeps up to three lists of numbers, which reveal no name. Two tell an undo what the job had selected: its
+ * channels, and its rows that remain in the index of users. The third has the channels in which its users had written,
+ * so that the purge can skip all others.
  *
- * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
- *
- * Terms:
- * - A *selection* says which messages to delete: by users, channels and time.
- * - The *names* of a job are the user names and the channel id or prefix in its selection. They can be personal data.
- * - A *blocked* user is one whose new messages are refused.
- * - The *index of users* has a *user row* for each user and channel in which that user has written.
- * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - The *floor* is the log index up to which old records may have been removed from the delete log.
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
- *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
- * - An *erasure* is a delete whose bytes must be purged at once.
- * - An *undo* is a restore from a backup that takes back chosen deletes.
- * - `source` says from which store, snapshot and slot to read, and has the arena for the results.
- * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
- */
+ * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h. */
 #include "msg/apply/jobs.h"
 
 #include "msg/apply/users.h"

@@ -1,13 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: the delete jobs of a slot (jobs.c). A delete job deletes the messages that match a
- * selector. The functions that read return the errors of the store. Thread: as state.h; those that take a snapshot:
- * any.
- *
- * Terms:
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - The *floor* is the log index up to which old records may have been removed from the delete log.
- * - A *legal hold* forbids deleting or editing anything in the channels that it covers.
- * - A *blocked* user is one whose new messages are refused. */
+/* Private header of src/msg: the delete jobs of a slot (jobs.c). The functions that read return the errors of the
+ * store. Thread: as state.h; those that take a snapshot: any. */
 #ifndef MSG_APPLY_JOBS_H
 #define MSG_APPLY_JOBS_H
 

@@ -1,25 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Turns committed Raft log entries into changes of the database (the store). Each entry has a command, such as a send
- * or a delete, which is passed to the file that implements it. struct msg, the state machine, has the state for this.
+/* Applies committed entries: passes the command of each to the file that implements it.
  *
- * Entries of all slots add their changes to one open batch. msg_apply_flush writes it, without sync, as one
- * WriteBatch together with the applied index and the digest of each slot that it changes. Invariants:
+ * Entries of all slots add their changes to one open batch. msg_apply_flush writes it, without sync, as one write batch
+ * together with the applied index and the digest of each slot that it changes. Invariants:
  *   - The changes of an entry and its applied index are in the same batch. Code that writes the open batch
  *     while an entry is applied does so before the first change of that entry.
- *   - The state in memory (slots, heads, fresh dedup rows) is that after the last entry applied. The state in
- *     the store is that after the last flush.
+ *   - The state in memory (slots, heads, msg->fresh) is that after the last entry applied. The state in the store is
+ *     that after the last flush.
  *   - An entry never reads a row from the store that the open batch changes. It finds the changes of appends in the
- *     cache of heads (head.c), and new dedup rows in msg->fresh. For any other row, it writes the batch first.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *applied index* of a slot is the log index of its last applied entry.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - A *dedup row* lets a slot recognize a retried send. It is *fresh* while it is in the open batch.
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
- *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
- * - A *forgotten* channel was removed together with its name (forget.c). */
+ *     cache of heads (head.c), and new dedup rows in msg->fresh. For any other row, it writes the batch first. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -40,8 +29,8 @@ struct msg *msg_new(const struct msg_options *options)
     msg->store = options->store;
     msg->slot_count = options->slot_count;
 
-    /* Divide the memory between the caches: up to an eighth for the user filter (which users have written in which
-     * channels), and the rest for heads and dedup ids, which share heads_max_bytes. */
+    /* Divide the memory between the caches: up to an eighth for the user filter, and the rest for heads and dedup ids,
+     * which share heads_max_bytes. */
     uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : DEFAULT_MEMORY_BYTES;
     uint64_t filter_bytes = MIN(memory_bytes / 8, (uint64_t)USER_FILTER_MAX_BYTES);
     msg->heads_max_bytes = memory_bytes - filter_bytes;
@@ -164,7 +153,7 @@ static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index,
     return heads_trim(msg, why);
 }
 
-/* Passes the command to the function that applies it, unless a legal hold (a ban on deleting) forbids it. */
+/* Passes the command to the function that applies it, unless a legal hold forbids it. */
 static enum err run_command(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct hold *hold = hold_against(slot, entry->command);

@@ -1,29 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the database rows that a command (a write, such as an append or a delete) will need, without applying the
- * command. This loads the rows into the store's cache, so that the thread that applies commands need not wait for the
- * disk. It also finds damaged rows before the command is logged.
+/* Reads the rows that a command will need, without applying the command. This loads the rows into the store's cache, so
+ * that the thread that applies commands need not wait for the disk. It also finds damaged rows before the command is
+ * logged.
  *
  * The functions run on any thread. They call the same lookups as the apply thread, but on `reader`, a temporary struct
- * msg that never writes. The reader uses a snapshot of the store, because the apply thread keeps writing meanwhile.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - A *part* of an append has its messages for one channel.
- * - An *original* is the seq and time that an imported message brings from its source.
- * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - The *floor* is the log index up to which old records may have been removed from the delete log.
- * - A *blocked* user is one whose new messages are refused.
- * - To *withhold* a payload is to take it out of a command before the command is logged (withhold.c). */
+ * msg that never writes. The reader uses a snapshot of the store, because the apply thread keeps writing meanwhile. */
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
 #include "msg/apply/proof.h"
 #include "msg/apply/senders.h"
 #include "msg/apply/users.h"
 
-/* Reads the rows that a RAISE_FLOOR command will remove, and fails if one is damaged. That command discards old
- * history: delete records, ended delete jobs, and proofs (records that deleted data is gone from the disks). */
+/* Reads the rows that a RAISE_FLOOR command will remove, and fails if one is damaged. */
 static enum err check_floor(struct msg *reader, uint32_t slot, const struct command_raise_floor *command,
                             struct why *why)
 {

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes it safe to repeat an import: decides whether an imported message is new, was imported before, or conflicts with
- * what the channel has. An imported message brings its time or seq from its source (struct command_original). An import
- * can also contain a "hole": a range of seqs without messages.
+ * what the channel has.
  *
  * An import adds only messages that come after the end of a channel. That end never moves back, not even with a delete.
  * So no message is stored twice or returns after its delete, however old it is, and no dedup row is needed.
@@ -22,20 +21,7 @@
  *   seq, so the message is neither stored nor reported as a duplicate.
  *
  * A hole adds seqs to the deleted ranges, and never removes a message. It needs no delete record, because no replica,
- * reader or backup has had its messages. The imported message of a blocked user also becomes a hole.
- *
- * Terms:
- * - A *seq* is the number of a message in its channel.
- * - An *import position* is a timestamp, and a count among messages with that timestamp. A count of 0 means none.
- * - A *deleted range* is a row that says that the seqs from A to B are deleted.
- * - The *seq base* is the seq after which a new channel begins. A restore raises it, so that no seq is used twice.
- * - A *skipped* seq was left out, for example by a restore, and has no message in this channel.
- * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
- * - A *forgotten* channel was removed together with its name (forget.c).
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - A *blocked* user is one whose new messages are refused.
- */
+ * reader or backup has had its messages. The imported message of a blocked user also becomes a hole. */
 #include "msg/apply/state.h"
 
 const struct command_original *original_of(const struct command_part *part, uint32_t message)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Records when deleted messages were gone from the files of all nodes, so that clients can be told.
+/* Records when deleted messages were gone from the files of all nodes, so that clients can be told.
  *
  * A slot's leader asks the nodes for their progress, and writes the result to the log as a PROOF command. The command
  * has three log indexes: all nodes have applied the log up to `applied`, purged the erasures up to `erased`, and purged
@@ -8,18 +7,7 @@
  *
  * These facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So
  * the values never go back, and whoever reads them need not ask any other node. Each rise of the last two values also
- * leaves a row with its time, which is the `purged_at` of the deletes that it newly covers.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *purge* removes deleted bytes from a node's files.
- * - An *erasure* is a delete whose bytes must be purged at once.
- * - A *proof* is a row that says when all nodes had purged up to a log index. Its *scope* says whether it covers only
- *   the erasures, or all deletes.
- * - A *slot value* is a small row that belongs to the whole slot.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - The *floor* is the log index up to which the records of old deletes are removed.
- */
+ * leaves a row with its time, which is the `purged_at` of the deletes that it newly covers. */
 #include "msg/apply/proof.h"
 
 #include "msg/apply/state.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Removes the record that a user has written in a channel (a "user row"), once the user has no message left there. The
- * Raft leader searches for such users (msg/sweep.h), and lists them in a DROP_SENDERS command, which this file applies.
+/* Removes a user row once the user has no message left in its channel. The leader searches for such users
+ * (msg/sweep.h), and lists them in a DROP_SENDERS command, which this file applies.
  *
  * The row cannot be removed together with the user's last message, because two things still need the row:
  *
@@ -15,25 +14,7 @@
  * its own log index: all deletes of the user's messages are older than that. A later command removes the row, once all
  * older deletes of the channel are dropped and purged. A new message of the user clears the mark.
  *
- * The leader checks that the users have no message up to the seq in the command. This file checks everything else.
- *
- * Terms:
- * - A *user row* says that a user has written in a channel. These rows form the *index of users* (users.c).
- * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background.
- * - A *certificate* is the signed statement that all nodes have purged the messages of a job.
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - A *seq* is the number of a message in its channel.
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - The *floor* is the log index up to which old records may have been removed from the delete log.
- * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
- *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
- * - An *undo* is a restore from a backup that takes back chosen deletes.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - A *delta* copies the changed rows of a slot to a replica that is far behind.
- * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
- */
+ * The leader checks that the users have no message up to the seq in the command. This file checks everything else. */
 #include "msg/apply/senders.h"
 
 #include <string.h>

@@ -1,22 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Applies three small commands. RAISE_FLOOR removes old delete records and ended jobs. SET_RETENTION stores the limits
- * of a channel in its row. MEMBERS stores the member table in slot 0, if the command expects the current revision.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *delete log* has a *delete record* for each delete and edit. It is not the Raft log.
- * - The *floor* is the log index up to which old records may have been removed from the delete log.
- * - A *requested* delete is one that a client asked for, not an expiry or an edit. Its record can be kept longer:
- *   floor.requested is the floor of such records, and floor.kept_count counts those that are left below floor.index.
- * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background.
- * - A *proof* is a row that says when all nodes had removed deleted messages from their files (proof.c).
- * - The *retention limits* of a channel bound the age, number and size of its messages.
- * - The *member table* lists the nodes of the cluster. Its *revision* counts its changes.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- */
+/* Applies three small commands. RAISE_FLOOR removes old delete records and ended jobs. SET_RETENTION stores the limits
+ * of a channel in its row. MEMBERS stores the member table in slot 0, if the command expects the current revision. */
 #include <string.h>
 
 #include "msg/apply/expiry.h"
@@ -191,8 +175,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     }
 
     /* Remove the old proofs and the expired jobs, and write the rows in changed_jobs. The jobs in expired.renewed get a
-     * later expiry instead of being removed. A legal hold (a ban on deleting) kept them from finishing, and their rows
-     * are the reminder to repeat them.
+     * later expiry instead of being removed. A legal hold kept them from finishing, and their rows are the reminder to
+     * repeat them.
      *
      * The jobs are written after the last step that can fail, because writing a job changes the slot's digest, and
      * entry_discard below would not undo that change. */
@@ -222,8 +206,7 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 
 enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    /* A slot has two floors: `requested` for the records of clients' deletes, and `index` for all other records. There
-     * is work to do only if the command raises at least one of the two. */
+    /* There is work to do only if the command raises at least one of the two floors. */
     struct floor old = slot->state.floor;
     struct floor floor = floor_raised(old, &entry->command->raise_floor, entry->index);
     uint64_t removed_count = 0;

@@ -12,7 +12,7 @@
  *   NAME_KEY     the key for hashing the names of forgotten channels, le64. The first FORGET sets it.
  *   SENDERS_DROPPED
  *                the log index of the last DROP_SENDERS that removed user rows, le64. Absent: 0.
- *   CONSUMERS    slot 0: the named readers of the feed (consumers.c). Absent: none was ever created.
+ *   CONSUMERS    slot 0: the consumers (consumers.c). Absent: none was ever created.
  *   RULES        the retention rules (expiry.c). Absent: none was ever set.
  *   APPLIED_EVERYWHERE, ERASED_EVERYWHERE, PURGED_EVERYWHERE
  *                log indexes, le64 (proof.c). Absent: 0.
@@ -20,18 +20,7 @@
  *                without reading its rows. Absent: zeros.
  *
  * The digest of the slot includes all values except STATE, and each is written by the command that changes it. STATE is
- * derived from the rows and written once per batch; msg_recompute compares it with the rows.
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. le64 is a little-endian number of 8 bytes.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
- * - A *generation* is the dedup rows of one period of time, which expire together.
- * - The command FORGET removes an empty channel together with its name. The channel is then *forgotten*.
- * - A *user row* says that a user has written in a channel. The command DROP_SENDERS removes the rows of users who have
- *   no message left there.
- * - A *purge* removes deleted bytes from a node's files. */
+ * derived from the rows and written once per batch; msg_recompute compares it with the rows. */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
@@ -321,7 +310,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     slot->state = state;
     err = rules_load(msg, slot, why);
     if (err == OK)
-        err = jobs_load(msg, slot, why); /* the running delete jobs */
+        err = jobs_load(msg, slot, why);
     if (err != OK) {
         slot_free(msg, slot);
         return err;

@@ -1,20 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private header of src/msg: the in-memory state of the state machine, and the functions that the files in apply/
- * share. The state consists of the open batch (changes that are applied but not yet written to the store), the loaded
- * slots, and the cache of channel heads (struct head). A function named *_check runs on a `reader`: a temporary struct
- * msg that only reads a snapshot (needed.c).
- * Thread: the apply thread owns the mutable part of struct msg. Other threads can copy heads (head_copy).
- *
- * Terms:
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - A *slot value* is a small row that belongs to the whole slot.
- * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
- * - An *install* copies the rows of a slot to a replica that is far behind. A *delta* copies only the changes.
- * - The *delete log* has a record for each delete and edit. Its *floor* says up to where they were removed.
- * - A *forgotten* channel was removed together with its name (forget.c).
- * - An *original* is the seq and time that an imported message brings from its source. */
+ * share. The state consists of the open batch, the loaded slots, and the cache of channel heads (struct head). A
+ * function named *_check runs on a `reader` (needed.c).
+ * Thread: the apply thread owns the mutable part of struct msg. Other threads can copy heads (head_copy). */
 #ifndef MSG_APPLY_STATE_H
 #define MSG_APPLY_STATE_H
 
@@ -40,7 +28,7 @@ enum {
 #define MSG_KEY_REQUEST 0x4c53564c4c544802ull
 
 /* ---- slots ------------------------------------------------------------------------------------ */
-/* A generation: the dedup rows of one period of time, which expire together (dedup.c). */
+/* A generation of dedup rows (dedup.c). */
 struct generation {
     uint64_t id; /* log index of the command that started it; 0: the first generation */
     uint64_t started_ms;
@@ -48,9 +36,8 @@ struct generation {
     struct hash128 digest; /* the sum of their hashes */
 };
 
-/* The slot value STORE_SLOT_FLOOR: which records the delete log still has. Records of deletes that a client has
- * requested can be kept longer than those of expiries and edits. Readers and deltas need all records, so they use
- * `index`. */
+/* The slot value STORE_SLOT_FLOOR: which records the delete log still has. Readers and deltas need all records, so they
+ * use `index`. */
 struct floor {
     uint64_t index;      /* above this log index, the delete log is complete */
     uint64_t requested;  /* above this log index, it has the records of all requested deletes. At most `index` */
@@ -97,7 +84,6 @@ struct slot {
 };
 
 /* ---- heads ------------------------------------------------------------------------------------ */
-/* The state of a channel that an append needs. It is cached, so that an append reads no row. */
 struct head {
     struct list lru; /* must be first; the list ends with the most recently used head */
     uint32_t slot;
@@ -232,16 +218,14 @@ MUST_USE enum err slot_read_state(struct store *store, const struct store_snapsh
 /* Decodes the value of STORE_SLOT_GENERATIONS. An empty value means that only generation 0 exists. Does not set `rows`
  * and `digest` of the generations. `slot` is for the error message. */
 MUST_USE enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why);
-/* Reads the slot's floor, which says how far old delete records were removed. Cheaper than slot_read_state. */
+/* Reads the slot's floor. Cheaper than slot_read_state. */
 MUST_USE enum err slot_read_floor(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   struct floor *ret, struct why *why);
-/* Reads how far all nodes are known to have come in this slot, as three log indexes: up to which they have applied the
- * log (`applied`), purged the deletes that asked for an immediate purge (`erased`), and purged all deletes
- * (`purged`). */
+/* Reads how far all nodes are known to have applied and purged in this slot. */
 MUST_USE enum err slot_read_proven(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    struct msg_proven *ret, struct why *why);
 /* Drops all that is cached about a slot, so that slot_open loads it anew. Call it after the slot's rows were replaced,
- * for example by a copy from another node. The open batch must have no changes of the slot. */
+ * for example by an install. The open batch must have no changes of the slot. */
 void slot_uncache(struct msg *msg, uint32_t id);
 
 /* Returns a temporary slot for code that only makes the reads of a command. Its applied index is the highest possible,
@@ -309,8 +293,8 @@ struct dedup_hit {
     bool edited;            /* its message was edited. Never set with `has_other_payload`: the first payload is gone */
     uint64_t payload_bytes; /* of the first message, if it was compared */
 };
-/* A message whose client_msg_no has a dedup row (`hit`) is normally a retry. But the source of an import may have used
- * one client_msg_no for two messages. Returns whether this is such a second message. In original.c. */
+/* A message whose client_msg_no has a dedup row (`hit`) is normally a retry. But an imported channel may have used one
+ * client_msg_no for two messages. Returns whether this is such a second message. In original.c. */
 bool original_is_new(const struct command_original *original, const struct dedup_hit *hit);
 /* Finds out whether a message is a retry: looks for its dedup row in the open batch, then in the store. If there is
  * one, *ret also says what has become of the first message. May write the open batch. */
@@ -340,8 +324,7 @@ struct original_found {
 };
 /* Returns the original of a message. Never returns NULL: for an ordinary message, all its fields are zero. */
 const struct command_original *original_of(const struct command_part *part, uint32_t message);
-/* Checks an imported message or hole (a range of seqs without messages) against what the channel already has.
- * `original` has its seq and time in the source.
+/* Checks an imported message or hole against what the channel already has.
  * - For a duplicate or a conflict, ret->result is the answer for the client.
  * - Otherwise ret->result is zero, and the caller goes on with the append. For a hole, ret->tail is then the deleted
  *   range at the channel's end, if any, so that the caller can merge the hole with it.
@@ -352,8 +335,8 @@ MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uin
                                    struct original_found *ret, struct why *why);
 /* Returns true, and sets the result *ret, if an imported message that brings its own seq must not be stored:
  * - The channel has already used or skipped that seq, as original_look_up has noted in `found`.
- * - Or an earlier message of the same command_part was refused for its seq. The channel then differs from the source of
- *   the import, and the two must not be mixed.
+ * - Or an earlier message of the same command_part was refused for its seq. The channel then differs from the imported
+ *   one, and the two must not be mixed.
  * The function keeps the first refusal in *refusal. Zero it before the first message of each command_part. */
 bool original_seq_refuses(const struct command_original *original, const struct original_found *found,
                           struct msg_append_result *refusal, struct msg_append_result *ret);
@@ -397,9 +380,7 @@ MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct 
 /* A dry run of delete_apply: makes the same reads, and throws their results away. Callers use it to find damaged rows
  * before a delete is logged, and to load the rows into memory before it is applied. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
-/* Advances a channel's last seq to `end` without adding messages, for example when imported messages have a gap in
- * their seqs. The new seqs, the hole, are stored as a deleted range. With is_skipped, they count as never used, not as
- * deleted.
+/* Advances a channel's last seq to `end` with a hole. With is_skipped, its seqs count as never used, not as deleted.
  *
  * This function reads no rows. So if the channel ends with a deleted range, the caller must pass that range in *tail.
  * On return, *tail is the range that contains the hole. The caller must write the channel row. */
@@ -415,8 +396,7 @@ MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct en
  * the reader's next read. */
 MUST_USE enum err edit_check(struct msg *reader, struct slot *slot, const struct command *command,
                              struct bytes *ret_sender, struct why *why);
-/* The edited messages that a delete removes. `excess` is as in struct row_edit: how much the edits have changed the
- * size and the hash of the message. */
+/* The edited messages that a delete removes. `excess` is as in struct row_edit. */
 struct edits {
     struct edited {
         uint64_t seq;
@@ -431,10 +411,9 @@ struct edits {
  * delete, by lowering *ranges_count and perhaps the end of the last range. A later command deletes the rest. */
 MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
                              uint32_t steps_max, struct edits *ret, struct why *why);
-/* Corrects the slot's digest and the channel's size when edited messages are deleted. The delete subtracts only the
- * hash and size that each message had before any edit. For the messages in `edits` up to last_seq, this function
- * subtracts the rest, the "excess": 20 bytes for a message that has grown from 100 to 120. It also removes them from
- * the index of edited messages. Returns the total excess in bytes; a negative total wraps around. */
+/* Corrects the slot's digest and the channel's size by the excess of the deleted messages in `edits`, up to last_seq.
+ * It also removes them from the index of edited messages. Returns the total excess in bytes; a negative total wraps
+ * around. */
 uint64_t edits_apply_delete(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
                             uint64_t last_seq);
 /* forget.c. After forget_apply, the open batch must be written before the next entry is applied. */
@@ -442,10 +421,8 @@ uint64_t edits_apply_delete(struct msg *msg, struct slot *slot, struct head *hea
  * and on the last seq of a forgotten channel with the same name. name_key: as in struct slot_state. */
 MUST_USE enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key,
                                   uint64_t slot_base, uint64_t *ret, struct why *why);
-/* Handles a request to delete messages of a channel that may have been forgotten. The messages of a forgotten channel
- * are gone already, but an undo could bring them back from a backup. So this function notes in the row of the channel's
- * pseudonym which messages the request covers (`demand`). That note is the *seal*, and an undo restores no sealed
- * message. May write the open batch. */
+/* Handles a request to delete messages of a channel that may have been forgotten. Adds the request's `demand` to the
+ * seal (store/forgotten.h). May write the open batch. */
 MUST_USE enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
                               struct delete_demand demand, struct why *why);
 struct forgotten;
@@ -461,7 +438,7 @@ MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct 
  * change. `slot` is a temporary struct with its id set. This function loads its state and rules. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 /* settings.c */
-/* Applies MEMBERS, which replaces the table of the cluster's nodes if the command expects its current revision. */
+/* Applies MEMBERS. */
 MUST_USE enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Decodes the value of STORE_SLOT_FLOOR. An empty value gives the floor of a new slot. Returns false if the value is
  * malformed. */
@@ -488,11 +465,11 @@ struct job_rows;
 struct expired_jobs;
 MUST_USE enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
                                   struct expired_jobs *ret_expired, struct job_rows *ret_running, struct why *why);
-/* Applies RAISE_FLOOR, which removes old delete records and ended jobs. */
+/* Applies RAISE_FLOOR. */
 MUST_USE enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Decodes row_channel.retention into the retention_* fields of *ret. Does nothing if the channel has no limits. */
 void retention_decode(struct bytes stored, struct msg_channel *ret);
-/* Applies SET_RETENTION, which replaces the retention limits of one channel. */
+/* Applies SET_RETENTION. */
 MUST_USE enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 
 /* holds.c */
@@ -504,7 +481,7 @@ MUST_USE enum err hold_refuse(struct msg *msg, struct slot *slot, const struct e
                               struct why *why);
 
 /* proof.c */
-/* Applies PROOF, which records up to which log indexes all nodes have applied the log and purged its deletes. */
+/* Applies PROOF. */
 void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 
 /* Applies CONSUMER: reads the list of all consumers, changes the one that the command names, and writes the list

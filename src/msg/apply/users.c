@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Maintains the index of users, which lets a delete job find the channels with messages of a user. The index has a
- * "user row" for each pair of a user and a channel in which that user has written.
+/* Maintains the index of users, which lets a delete job find the channels with messages of a user.
  *
  * The first message of a user in a channel writes the user row. Two caches spare later messages the lookup:
  * `user_filter` has hashes of the (channel, user) pairs whose row exists and is not idle, and `known_users` has the
@@ -11,18 +9,7 @@
  * A job (jobs.c) covers the messages of the log entries before its BEGIN command. While it runs, the next message of
  * one of its users in a channel writes the user row again, with a higher log index. So END can remove exactly the rows
  * of the channels in which the user has written nothing since BEGIN. Every slot runs the same jobs, so the slots share
- * one copy of a job's users.
- *
- * Terms:
- * - An *idle* row is marked for removal, because the user has no message left in the channel.
- * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background. The
- *   selection's from_uid is a list of users.
- * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
- * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
- * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - A *delta* copies the changed rows of a slot to a replica that is far behind.
- */
+ * one copy of a job's users. */
 #include "msg/apply/users.h"
 
 #include <stdlib.h>

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: the index of users (users.c). It has one "user row" for each pair of a user and a channel
- * in which that user has written. Thread: as state.h. */
+/* Private header of src/msg: the index of users (users.c). Thread: as state.h. */
 #ifndef MSG_USERS_H
 #define MSG_USERS_H
 

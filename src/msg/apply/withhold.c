@@ -5,19 +5,11 @@
  * - The sender is blocked, whatever else is wrong with the request.
  * - An import will skip the message, for example because it was deleted here (original_must_be_withheld).
  *
- * The message keeps its place in the command, and gets its result when the command is applied, like any other. By then
- * the reason may be gone, for example because the block was lifted. append.c then refuses the whole command, and the
- * client sends it again.
+ * The message stays in the command, with a short number as a *stand-in* for its payload, and gets its result when the
+ * command is applied, like any other. By then the reason may be gone, for example because the block was lifted.
+ * append.c then refuses the whole command, and the client sends it again.
  *
- * Thread: any, with a reader (needed.c).
- *
- * Terms:
- * - To *withhold* a payload is to replace it with a *stand-in*, a short number.
- * - A *blocked* user is one whose new messages are refused.
- * - A *part* of an append has its messages for one channel.
- * - An *original* is the seq and time that an imported message brings from its source.
- * - A *hole* is an imported range of seqs (message numbers) without messages.
- * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c). */
+ * Thread: any, with a reader (needed.c). */
 #include <stdio.h>
 #include <string.h>
 
@@ -36,8 +28,8 @@ struct withholding {
 /* Returns the stand-in for a payload: a number, as text. Equal payloads of a command get the same number, so the
  * payloads "a", "b", "a" become "0", "1", "0".
  *
- * An append compares the payloads of messages that have the same client_msg_no (the sender's own id), and reports an
- * error if they differ. With these numbers, the comparison has the same result as with the real payloads. */
+ * An append compares the payloads of messages that have the same client_msg_no, and reports an error if they differ.
+ * With these numbers, the comparison has the same result as with the real payloads. */
 static struct bytes stand_in_for(struct withholding *state, struct bytes payload)
 {
     if (state->stand_ins == NULL)
@@ -105,9 +97,9 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         messages[m].payload = stand_in_for(state, messages[m].payload);
         messages[m].topic = BYTES_NONE;
 
-        /* If an import repeats a message that was erased here, the sender and the client_msg_no (the sender's own
-         * id) must stay out of the log too. If the message was only edited here, keep both fields: the import
-         * compares them with the stored message to recognize the duplicate. */
+        /* If an import repeats a message that was erased here, the sender and the client_msg_no must stay out of the
+         * log too. If the message was only edited here, keep both fields: the import compares them with the stored
+         * message to recognize the duplicate. */
         if (is_skipped && !found.result.edited)
             messages[m].from_uid = messages[m].client_msg_no = BYTES_NONE;
     }

@@ -1,16 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks that the rows of one slot (shard) in a backup or a data directory agree with each other, and keeps in memory
- * which messages exist.
+/* Checks that the rows of one slot in a backup or a data directory agree with each other, and keeps in memory which
+ * messages exist.
  *
  * The number and the hash of a channel's messages can be computed without reading the messages. Start with the totals
  * in the channel's row, which cover all messages as they were first stored. Subtract the totals of each deleted range,
- * and add the difference that each edit has made (struct row_edit).
- *
- * Terms: A source is a backup or a data directory that a restore reads. Its catalog is the rows that come before its
- * messages: channels, deleted ranges, edits and more. The running totals at a seq are the size and the sum of the
- * hashes of all messages of the channel up to that seq. scope.index is the last log index that the rows reflect, so
- * no row may be from a later one.
- */
+ * and add the difference that each edit has made (struct row_edit). */
 #include <stdlib.h>
 
 #include "msg/apply/state.h"
@@ -114,8 +108,7 @@ static bool record_deleted_range(struct msg_catalog *catalog, const struct store
 {
     const struct row_deleted *range = &row->deleted;
 
-    /* A channel that was removed completely leaves one deleted range behind, so that a new channel of the same name
-     * does not reuse its seqs. That range is stored under a hash of the name (a pseudonym). It is valid, although the
+    /* A forgotten channel leaves one deleted range behind, under its pseudonym. That range is valid, although the
      * catalog has no channel to add it to. */
     if (channel_is_pseudonym(row->channel))
         return true;
@@ -211,9 +204,8 @@ static enum err check_channels(const struct msg_catalog *catalog, struct why *wh
     return OK;
 }
 
-/* Returns whether a row may follow the previous one, and remembers its key. Rows come family by family (enum
- * store_family: the kinds of rows) in ascending order, except that the messages come last. The keys of a family ascend,
- * so no key comes twice. */
+/* Returns whether a row may follow the previous one, and remembers its key. Rows come family by family in ascending
+ * order, except that the messages come last. The keys of a family ascend, so no key comes twice. */
 static bool advance_in_order(struct msg_catalog *catalog, const struct chunk_row *raw)
 {
     uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family; /* above all families */

@@ -1,18 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Finishes the channels of a slot that is being restored from backups. merge.c has copied the messages. This file
+/* Finishes the channels of a slot that is being restored from backups. merge.c has copied the messages. This file
  * checks whether each channel has the messages that it should have, and writes the channel's row.
  *
- * A channel that has exactly the messages of the deciding source keeps all its rows. Any other channel is rebuilt:
- * every seq without a message becomes part of a deleted range, and the running totals count only the messages that are
- * there. The seq of a lost message is skipped, so that it does not count as deleted.
+ * A channel that has exactly the messages of the decider keeps all its rows. Any other channel is rebuilt: every seq
+ * without a message becomes part of a deleted range, and the running totals count only the messages that are there. The
+ * seq of a lost message is skipped, so that it does not count as deleted.
  *
- * Terms: A merge builds a slot from sources (backups or data directories), and the deciding source says which
- * messages exist. A message is lost if it exists but no source has it. It is revoked if another source knows it as
- * deleted or edited. A skipped seq counts as never used, although it lies in a deleted range. The running totals at
- * a seq are the size and the hash of the channel's messages up to there. The digest is the sum of the hashes of the
- * slot's rows.
- */
+ * A message is *lost* if it exists but no source has it. It is *revoked* if a source other than the decider knows it as
+ * deleted or edited. */
 #include <stdlib.h>
 
 #include "msg/backup/merging.h"
@@ -143,8 +138,7 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
 
 /* ---- lost messages --------------------------------------------------------------------------------- */
 
-/* Removes the dedup rows of lost messages, so that their senders can send them again. A dedup row remembers a stored
- * message, and would make the new attempt count as a duplicate. */
+/* Removes the dedup rows of lost messages, so that their senders can send them again. */
 static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct store_snapshot *snapshot,
                                           struct why *why)
 {
@@ -162,15 +156,14 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
             continue;
 
         /* Keep the dedup row if the message was edited, because sending it again would bring back the text that the
-         * edit has removed. The deciding source lists the edits that it knows. If only another source knows the edit,
-         * the lost message is in `revoked`. */
+         * edit has removed. The decider lists the edits that it knows. If only another source knows the edit, the lost
+         * message is in `revoked`. */
         bool is_edited =
             listed_last_edit_index(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq);
         if (is_edited)
             continue;
 
-        /* Dedup rows are grouped by time into generations. The slot's state has the count and the hash of each
-         * generation's rows. */
+        /* The slot's state has the count and the hash of each generation's rows. */
         struct generation *generation = merge_find_generation(merge, generation_id);
         struct hash128 hash = row_dedup_hash(slot, generation_id, channel->name, id, row);
         assert_in_tests(generation != NULL); /* put_row writes only rows of known generations */
@@ -261,7 +254,7 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
     struct merged_channel *merged = channel->merged;
     assert(merged->newly_supplied.count == 0); /* no source is still being read */
 
-    /* If every message was supplied, their count and hash must be what the deciding source expects. */
+    /* If every message was supplied, their count and hash must be what the decider expects. */
     bool has_all = merged->missing.count == 0;
     if (has_all && !message_sum_is_equal(merged->written, channel->existing))
         return why_set(why, ERR_CORRUPT,
@@ -277,8 +270,8 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
     if (merged->missing.count > 0)
         merge->options.on_lost(channel->name, ranges_size(&merged->missing), merge->options.arg);
 
-    /* The deleted ranges and totals of the deciding source are right only for exactly its messages. Rebuild them if a
-     * message is missing or revoked, or if the restore has undone a delete. */
+    /* The deleted ranges and totals of the decider are right only for exactly its messages. Rebuild them if a message
+     * is missing or revoked, or if the restore has undone a delete. */
     bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_undeleted_messages;
     if (is_unchanged) {
         assert_in_tests(merged->written.count + channel->row.deleted_count == channel->row.last_seq);

@@ -1,23 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Restores one slot (a shard of the channels) by merging several backups or data directories, the "sources", into a new
- * store. The sources are read one after the other, the newest first.
+/* Restores one slot by merging several sources into a new store. The sources are read one after the other, the newest
+ * first.
  *
- * The first source is the "decider": it says what exists. All its rows are copied, except those about the nodes of
- * the old cluster. Each later source supplies only rows that exist according to the decider, but that the decider
- * lacks: messages in exactly that version, and the rows that a differential backup leaves out. So a deleted message
- * or a replaced text never reaches a file.
+ * The first source is the *decider*: it says what exists. All its rows are copied, except those about the nodes of the
+ * old cluster. Each later source supplies only rows that exist according to the decider, but that the decider lacks:
+ * messages in exactly that version, and the rows that a differential backup leaves out. So a deleted message or a
+ * replaced text never reaches a file.
  *
  * Rows are copied unchanged, and channels.c then checks each channel. Memory grows with the channels, deleted ranges
- * and edits of the slot, but not with the messages.
- *
- * Terms: A source is a backup or a data directory. Its catalog is the rows before its messages, which say what exists.
- * A differential backup leaves out old rows: those that last changed at or before its log index `since`. The digest is
- * the sum of the hashes of the slot's rows. The floor is the log index up to which old delete records and ended jobs
- * expire. A dedup row lets a node recognize the retry of a send. A job deletes messages in many channels, and may block
- * a user from sending. To forget a channel is to remove it and its name from all rows. An undo is a restore that takes
- * back deletes. A generation is the dedup rows of one period of time. A source's scope.index is the log index at which
- * it was made. In a decoded row, `number` is the number in its key: the seq of a message, the log index of a delete
- * record, or the generation of a dedup row. */
+ * and edits of the slot, but not with the messages. */
 #include <stdlib.h>
 
 #include "msg/backup/merging.h"
@@ -107,8 +98,7 @@ static void put_row(struct msg_merge *merge, const struct backup_row *row)
     if (decoded->family == STORE_DELETE_LOG) {
         store_put_delete_record(merge->batch, decoded->slot, &decoded->record); /* also writes its index rows */
         merge->state.delete_records++;
-        /* The records of deletes that clients have requested may be kept after the floor has passed them. Count these
-         * records in kept_count. */
+        /* Count the records that are kept below the floor. */
         merge->state.floor.kept_count += decoded->number <= merge->state.floor.index;
     } else if (decoded->family == STORE_USERS && decoded->kind == STORE_USERS_JOB) {
         store_put_delete_job(merge->batch, decoded->slot, /* old */ NULL,
@@ -200,11 +190,11 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
     }
 }
 
-/* ---- the catalog of the deciding source -------------------------------------------------------------- */
+/* ---- the catalog of the decider -------------------------------------------------------------------- */
 
-/* Copies one of the decider's slot values (small rows about the whole slot) to the new slot, and keeps in merge->state
- * what the merge needs of it. Two groups are not copied. MEMBERS and *_EVERYWHERE are about the nodes of the old
- * cluster. STATE, SEQ_BASE and FLOOR change in the merge, so msg_merge_end writes them. */
+/* Copies one of the decider's slot values to the new slot, and keeps in merge->state what the merge needs of it. Two
+ * groups are not copied. MEMBERS and *_EVERYWHERE are about the nodes of the old cluster. STATE, SEQ_BASE and FLOOR
+ * change in the merge, so msg_merge_end writes them. */
 static enum err restore_slot_value(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -292,8 +282,7 @@ static bool is_same_channel_in_decider(struct msg_merge *merge, struct channel n
     return in_decider != NULL && in_source != NULL && in_decider->row.number == in_source->row.number;
 }
 
-/* Copies a delete record (the row that documents one delete) from an older source, if a differential backup has left it
- * out and it has not expired. */
+/* Copies a delete record from an older source, if a differential backup has left it out and it has not expired. */
 static enum err copy_delete_record_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
@@ -338,7 +327,7 @@ static enum err copy_job_if_needed(struct msg_merge *merge, const struct backup_
     if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
     /* An ended job expires when the floor passes its last change, unless it still blocks a user. Jobs use
-     * floor.requested, the floor for deletes that clients have requested. */
+     * floor.requested. */
     if (!job->blocks && job->changed_index <= floor.requested)
         return OK;
 
@@ -494,8 +483,7 @@ struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
     return merge;
 }
 
-/* Writes a slot value (a small row about the whole slot), adds it to the digest, and empties `value` for the next
- * one. */
+/* Writes a slot value, adds it to the digest, and empties `value` for the next one. */
 static void put_slot_value_and_clear(struct msg_merge *merge, enum store_slot_key key, struct buf *value)
 {
     store_put_slot_value(merge->batch, merge->options.slot, key, buf_bytes(value));

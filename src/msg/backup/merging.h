@@ -1,16 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg/backup: the state of a merge, which merge.c, channels.c and the undo share. A merge
- * builds a slot from several "sources": backups or data directories. The first source, the "decider", says what
- * exists. Thread: as msg/backup.h.
- *
- * An "undo" is a restore that takes back deletes. The digest is the sum of the hashes of the slot's rows. */
+/* Private header of src/msg/backup: the state of a merge, which merge.c, channels.c and the undo share. Thread: as
+ * msg/backup.h. */
 #ifndef MSG_BACKUP_MERGING_H
 #define MSG_BACKUP_MERGING_H
 
 #include "msg/apply/state.h"
 #include "msg/backup/rows.h"
 
-/* What a merge has written of a channel of the deciding source. */
+/* What a merge has written of a channel of the decider. */
 struct merged_channel {
     struct message_sum written;
     struct ranges missing;        /* the seqs of existing messages that no earlier source has supplied */
@@ -55,7 +52,7 @@ MUST_USE enum err merge_write(struct msg_merge *merge, struct why *why);
 MUST_USE enum err merge_write_if_full(struct msg_merge *merge, struct why *why);
 /* Turns the error of a read of the new store into ERR_DISK_FAILED, and sets why. Returns OK if err is OK. */
 enum err merge_check_read(const struct msg_merge *merge, enum err err, struct why *why);
-/* Finds a generation: the dedup rows of one period of time, which expire together. NULL: it has expired. */
+/* Finds a dedup generation. NULL: it has expired. */
 struct generation *merge_find_generation(struct msg_merge *merge, uint64_t id);
 /* Returns channel->merged, and creates it at the first call. Call it only when the channel's catalog is complete. */
 struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel *channel);

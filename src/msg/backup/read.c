@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the rows of a slot for a backup, one kind of rows (a section) after the other. The rows are returned in
- * pieces, called chunks. The RocksDB snapshot (struct msg_source) and the filling of chunks are shared with the code
- * that copies a slot to another replica (an install).
+/* Reads the rows of a slot for a backup, one kind of rows (a section) after the other. The RocksDB snapshot (struct
+ * msg_source) and the filling of chunks are shared with installs.
  *
  * A channel's row has the number and time of its last message, but is not rewritten for each new message. So the
  * backup gets a copy of the row with the current values. All other rows are sent as they are stored. The hashes of
@@ -10,11 +9,7 @@
  * A differential backup has what has changed after the log index `since`; in a full backup, `since` is 0. It has all
  * channels, deleted ranges, edits and users, so it never depends on an older backup to know which messages and names
  * are gone. It leaves out only rows that an older backup may supply: see includes_record, includes_dedup_row and
- * select_jobs. It also leaves out the proofs of purges, for which a restore has no use.
- *
- * Terms: The cursor (writer.at) is the position in the current section, at which the next chunk continues. To forget
- * a channel is to remove it, and to remove its name from all other rows. A dedup row lets a node recognize the retry
- * of a send. A job deletes messages in many channels; it is held if a legal hold has stopped it. */
+ * select_jobs. It also leaves out the proofs of purges, for which a restore has no use. */
 #include <stdlib.h>
 
 #include "msg/apply/jobs.h"
@@ -131,8 +126,8 @@ static enum err select_jobs(struct msg_backup *backup, struct why *why)
     struct msg_source *source = backup->source;
 
     /* A restore assumes that a missing job is unchanged, and takes it from an older backup. But the slot removes old
-     * jobs, up to a log index called the floor. If the floor is above `since`, a missing job may instead have changed
-     * and then been removed. The backup then includes all jobs, so that the restore needs no older ones. */
+     * jobs, up to the floor. If the floor is above `since`, a missing job may instead have changed and then been
+     * removed. The backup then includes all jobs, so that the restore needs no older ones. */
     uint64_t since = backup_leaves_out_jobs(backup->since, source->state.floor) ? backup->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
                                       jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
@@ -525,7 +520,7 @@ static enum err add_message_range(struct msg_backup *backup, struct channel chan
 }
 
 /* Adds the new and the edited messages of a differential backup to the chunk, until it is full. `sending_channel` and
- * `sending_range` keep the place at which the next chunk continues. */
+ * `sending_range` say where the next chunk continues. */
 static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
 {
     assert(backup->since != 0);
@@ -583,8 +578,7 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
     return OK;
 }
 
-/* Adds the next rows of a family (a key space of the store) to the chunk, until it is full. Continues after the key in
- * the cursor. */
+/* Adds the next rows of a family to the chunk, until it is full. Continues after the key in the cursor. */
 static enum err add_family(struct msg_backup *backup, enum store_family family, struct why *why)
 {
     struct msg_source *source = backup->source;

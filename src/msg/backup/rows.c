@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Helpers that reading, checking and restoring backups share: decoding and counting rows, and sets of seqs.
- * A slot is a shard of the channels, a seq is the number of a message in its channel, and a family is a kind of rows.
  *
  * A `struct ranges` is a set of numbers, stored as ascending ranges that include both of their ends. */
 #include "msg/backup/rows.h"

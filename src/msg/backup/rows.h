@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Private header of src/msg/backup: the rows of a backup, and its catalog in memory. rows.c and catalog.c must not
- * call a function that needs a database, because lethectl links them. Thread: as msg/backup.h.
- *
- * Terms: A source is a backup or a data directory that a restore reads. Its catalog is the rows of a slot that come
- * before the messages, and say which messages exist. The digest of a slot is the sum of the hashes of its rows. The
- * floor is the log index up to which old delete records and ended jobs may have been removed.
- */
+/* Private header of src/msg/backup: the rows of a backup, and its catalog in memory. rows.c and catalog.c must not
+ * call a function that needs a database, because lethectl links them. Thread: as msg/backup.h. */
 #ifndef MSG_BACKUP_ROWS_H
 #define MSG_BACKUP_ROWS_H
 

@@ -1,17 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* After a restore from a backup, makes the slots (shards) agree on the state of which each slot has its own copy:
- * delete jobs and the users that they block, the retention rules and legal holds, and the seq base
- * (STORE_SLOT_SEQ_BASE).
+/* After a restore from a backup, makes the slots agree on the state of which each slot has its own copy: delete jobs
+ * and the users that they block, the retention rules and legal holds, and the seq base.
  *
  * The slots of a backup are read at different times, so a change can be in some slots and not yet in others. These
  * changes are all monotonic: a job begins and may be cancelled, a block ends, the revision of the rules rises. So the
- * most advanced state in any slot is the newest. A first pass finds it, and a second pass writes it.
- *
- * Terms: A job deletes the messages that its selection describes, and has a row in every slot. It may also block a
- * user from sending. When it ends, the names in its selection are withheld: removed from the row. A legal hold
- * protects channels from all deletes. The seq base is the seq after which new channels begin. The digest is the sum
- * of the hashes of a slot's rows. The retention rules say when messages expire. The applied index of a slot is the
- * number of the last entry of its log that its rows reflect. */
+ * most advanced state in any slot is the newest. A first pass finds it, and a second pass writes it. */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
@@ -43,9 +36,8 @@ struct spread {
     struct row_applied applied;
 };
 
-/* Returns whether the row still has all conditions of the job's selection. When a job ends, the names in its conditions
- * are removed, and `withheld` gets a bit for each such condition. There is one exception: a job that still blocks a
- * user keeps the user's name (from_uid), although that bit is set too. */
+/* Returns whether the row still has all conditions of the job's selection. An ended job that still blocks a user keeps
+ * the user's name (from_uid), although its bit in `withheld` is set. */
 static bool has_whole_selection(const struct row_delete_job *row)
 {
     int lost_conditions = row->selection.withheld;
@@ -202,7 +194,7 @@ static void begin_job(struct spread *spread, struct spread_job *job)
     }
 }
 
-/* Replaces a slot value (a small row about the whole slot) of the current slot, and updates the digest. */
+/* Replaces a slot value of the current slot, and updates the digest. */
 static enum err put_slot_value(struct spread *spread, enum store_slot_key key, const struct buf *new, struct why *why)
 {
     struct store_value old_buffer;
@@ -349,9 +341,8 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
         arena_clear(&scratch);
     }
 
-    /* A rule with max_idle_ms empties a channel that has had no new message for that long. A restored channel can look
-     * idle only because the backup lacks its last messages. So set restored_ms, which makes the idle time start again
-     * now. */
+    /* A restored channel could reach its limit max_idle only because the backup lacks its last messages. So set
+     * restored_ms, which makes the idle time start again now. */
     for (uint32_t i = 0; i < spread.rules.count; i++)
         if (spread.rules.items[i].limits.max_idle_ms != 0)
             spread.rules.restored_ms = MAX(spread.rules.restored_ms, now_ms);

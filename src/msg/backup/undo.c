@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Brings deleted messages back during a restore. The operator names the deletes to take back (to *undo*), and the
- * messages are copied from a backup that is older than those deletes. No other code brings a deleted message back.
+/* Brings deleted messages back during a restore. The operator names the deletes to take back, and the messages are
+ * copied from a backup that is older than those deletes. No other code brings a deleted message back.
  *
- * A restore builds each slot (a shard) by a *merge* of *sources*: backups or data directories. It reads them newest
- * first. The first source that has a deleted message is the one from which the message may return. The message returns
- * only if all of the following is certain. Otherwise it stays deleted (is *kept*), and the reason is reported.
+ * A restore reads its sources newest first. The first source that has a deleted message is the one from which the
+ * message may return. The message returns only if all of the following is certain. Otherwise it stays deleted (is
+ * *kept*), and the reason is reported.
  *
  * 1. All deletes and jobs since the source was made are known.
  * 2. The first of these deletes that covers the message, and so has removed it, is undone (undo_ids.c).
@@ -12,16 +12,7 @@
  * 4. The message was not edited after the source was made.
  * 5. If an undone job has forgotten the channel, no later request has asked to delete the message.
  *
- * Terms:
- * - The *decider* is the newest source. It says which channels and messages exist.
- * - The *delete log* has a *record* of each delete. Records up to its *floor*, a Raft log index, may have expired.
- * - A *job* deletes messages in many channels.
- * - To *forget* a channel is to remove it and its name from all rows. Its *successor* is the channel that has the name
- *   in the restored store. Its *seal* stores what later requests have asked to delete (store/forgotten.h).
- * - A *seq* is the number of a message in its channel (decoded.number in a row of a source). A *skipped* seq counts as
- *   never used.
- * - A channel's *number* identifies the channel in its slot.
- * - A *user row* says that a user has written in a channel. */
+ * The *successor* of a forgotten channel is the channel that has its name in the restored store. */
 #include <stdlib.h>
 
 #include "msg/backup/undoing.h"
@@ -77,10 +68,9 @@ void undo_free(struct undo *undo)
 static struct listed_channel *add_successor(struct msg_merge *merge, const struct undone_channel *channel,
                                             const struct listed_channel *old_channel)
 {
-    /* Each channel has a number that identifies it without its name. The successor needs a new number, because the
-     * records that stay in the delete log use the old one for a forgotten channel. A channel number has the format of a
-     * message id, and contains the log index at which the channel was created. Treat the successor as created at the
-     * index at which the old channel was forgotten. */
+    /* The successor needs a new number, because the records that stay in the delete log use the old one for a forgotten
+     * channel. A channel number has the format of a message id, and contains the log index at which the channel was
+     * created. Treat the successor as created at the index at which the old channel was forgotten. */
     uint64_t index = channel->forgotten.index;
     const struct row_channel row = {.log_index = index,
                                     .created_ms = old_channel->row.created_ms,
@@ -93,8 +83,8 @@ static struct listed_channel *add_successor(struct msg_merge *merge, const struc
  * channel, as the current source has it.
  *
  * For example, the forgotten channel had the seqs 1 to 100. Its successor began at 101, and lists 1 to 100 both as
- * deleted and as skipped (never used). This function takes them off the list of skipped seqs, except for those that the
- * forgotten channel had skipped too. */
+ * deleted and as skipped. This function takes them off the list of skipped seqs, except for those that the forgotten
+ * channel had skipped too. */
 static void mark_old_seqs_deleted(struct msg_merge *merge, const struct undone_channel *channel,
                                   const struct listed_channel *old_channel)
 {
@@ -151,8 +141,8 @@ static enum err read_successor_first_ms(struct msg_merge *merge, struct undone_c
 /* Decides whether a message of a forgotten channel may return. It must not if a client has asked to delete it after the
  * channel was forgotten.
  *
- * The delete log does not show such a request, because a record would reveal the forgotten name. Instead, the slot
- * notes the request in a row whose key is a hash of the name (its pseudonym). This function checks that row. */
+ * The delete log does not show such a request, because a record would reveal the forgotten name. So this function
+ * checks the seal of the name (store/forgotten.h). */
 static enum err check_forgotten_name(struct msg_merge *merge, const struct undone_channel *channel,
                                      const struct backup_row *message, bool *ret_may_return, struct why *why)
 {
@@ -446,7 +436,7 @@ static enum err put_user_row(struct msg_merge *merge, const struct sender *sende
         return merge_check_read(merge, err, why);
 
     /* Merge the old row into the new one, which counts as last renewed at the later of their log indexes. An idle mark
-     * is dropped, because the user has messages again. The slot's checksum is the sum of the hashes of its rows. */
+     * is dropped, because the user has messages again. */
     if (err == OK) {
         merge_sub_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &old));
         row.log_index = MAX(old.log_index, row.log_index);

@@ -2,19 +2,13 @@
 /* An operator can take deletes back during a restore, by giving the ids of deletes or of delete jobs (--undo). This
  * file finds the delete records and jobs that these ids mean in one slot, and checks that they can be undone.
  *
- * One delete request can have several records. Naming one of them undoes all, and naming a job undoes all records of
- * the job. Erasures and edits cannot be undone. Nor can a single record of a job: the job would still count as done,
- * and get a certificate of erasure although some of its messages are back.
+ * A delete or job is *named* if the operator has given its id. One delete request can have several records. Naming one
+ * of them undoes all, and naming a job undoes all records of the job. Erasures and edits cannot be undone. Nor can a
+ * single record of a job: the job would still count as done, and get a certificate of erasure although some of its
+ * messages are back.
  *
  * At the end, this file removes the undone records and jobs from the restored store. Otherwise the records would prove
- * deletes that no longer hold, and a job would run again.
- *
- * Terms: An undo is a restore that takes back deletes. It reads sources (backups or data directories), of which the
- * newest, the decider, says what exists. "Named" means that the operator has given its id. A record is an item of
- * the delete log; the log is complete above its floor. A job deletes messages in many channels, and its records have
- * its id as their request id. An erasure is a delete whose bytes are purged from the files at once. A forgotten
- * channel was removed together with its name, so its records have only its number (record->trace). The digest is the
- * sum of the hashes of a slot's rows. */
+ * deletes that no longer hold, and a job would run again. */
 #include "msg/backup/undoing.h"
 
 /* Returns where jobs_find_id is to read: the slot in the new store. What it finds is allocated in `arena`. */
@@ -283,8 +277,8 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
     struct undo *undo = merge->undo;
     uint32_t slot = merge->options.slot;
 
-    /* The id of a delete is "SLOT-INDEX", with its index in the Raft log. named_indexes has the indexes that the
-     * operator has given, and undone_indexes those of the records found. Report the lowest index without a record. */
+    /* named_indexes has the indexes that the operator has given, and undone_indexes those of the records found. Report
+     * the lowest index without a record. */
     struct ranges unknown = {0};
     ranges_add_all(&unknown, undo->named_indexes.items, undo->named_indexes.count);
     ranges_subtract(&unknown, &undo->undone_indexes);
@@ -327,8 +321,6 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
         merge_sub_hash(merge, row_delete_record_hash(slot, record));
         merge->state.delete_records--;
 
-        /* floor.kept_count is the number of records that still exist at or below the floor. There are such records
-         * because those of clients' deletes can be kept longer than the rest. */
         if (record->log_index <= merge->state.floor.index)
             merge->state.floor.kept_count--;
         err = merge_write_if_full(merge, why);

@@ -1,25 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An undo is a restore that takes back chosen deletes. Several requests may have asked to delete the same message, and
- * the message returns only if the undo takes back all of them. This file finds the requests that are not taken back.
+/* Several requests may have asked to delete the same message, and the message returns only if an undo takes back all of
+ * them. This file finds the requests that are not taken back.
  *
  * A request for one channel is found in the delete log. Its record has all that the request asked for, even messages
  * that were gone already (apply/delete.c).
  *
  * A delete job covers many channels, and records only the messages that still existed. So the undo must test whether
  * the job's conditions select the message. An ended job no longer stores the names of its users and channels, so the
- * answer can be "maybe". The message then stays deleted.
- *
- * Terms:
- *   source      a backup or a data directory that the undo reads
- *   decider     the newest source. It says which messages exist
- *   record      an item of the delete log
- *   seq         the number of a message in its channel
- *   claim       a range of seqs that one record covers
- *   demand      what a delete by number or by time asks for: the messages up to a seq, perhaps only those before a time
- *   withheld    said of a name that an ended job no longer stores
- *   forget      to remove a channel and its name from all rows
- *   survey      a search of the delete log for the undone records. It is repeated when a source has added rows
- *   legal hold  an order that protects messages from deletion */
+ * answer can be "maybe". The message then stays deleted. */
 #include <stdlib.h>
 
 #include "msg/backup/undoing.h"
@@ -129,9 +117,9 @@ static void add_later_record(struct later_records *later, const struct row_delet
     }
 
     /* A record can ask for more than its ranges. Suppose that a client has deleted seqs 1 to 5, and a retention limit
-     * (on age, number or size) has then deleted 6 to 9. The limit would have deleted the older 1 to 5 too, so undoing
-     * the client's delete must not bring them back. So treat the limit's record as a demand to delete everything up to
-     * 9. The expiry of a message's own time to live (ttl) is excluded, because it says nothing about older messages. */
+     * has then deleted 6 to 9. The limit would have deleted the older 1 to 5 too, so undoing the client's delete must
+     * not bring them back. So treat the limit's record as a demand to delete everything up to 9.
+     * The expiry of a message's own ttl is excluded, because it says nothing about older messages. */
     struct delete_demand demand = record->origin.demand; /* last_seq is 0 if the record has no demand */
     bool is_by_limit = delete_is_by_retention(&record->origin) &&
                        !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
@@ -267,13 +255,12 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
     if (selection->from_uid.len > 0) /* the job is running, or keeps the name to refuse the user's sends */
         return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
 
-    /* The job has ended and no longer has the names of its users. But this user can still be ruled out by the user row,
-     * which says that the user has written in this channel. When a job ends, each user row that it selects is either
-     * removed, or listed in job->left_rows. So if the row is older than the job, still exists, and is not listed, the
-     * job did not select this user.
+    /* The job has ended and no longer has the names of its users. But this user can still be ruled out by the user row.
+     * When a job ends, each user row that it selects is either removed, or listed in job->left_rows. So if the row is
+     * older than the job, still exists, and is not listed, the job did not select this user.
      *
      * lists_left_rows says that the list is complete. A missing row (NO_USER_ROW) is never older than the job. The
-     * cleanup of unused user rows (DROP_SENDERS) keeps a row while the user's deletes are in the delete log. */
+     * sweep keeps a row while the user's deletes are in the delete log. */
     bool can_use_row = job->lists_left_rows && sender->user_row.log_index < job->log_index;
     if (can_use_row && !list_has(job->left_rows, user_row_id(&sender->user_row)))
         return NO;

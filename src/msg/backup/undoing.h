@@ -1,18 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private header of src/msg/backup: the state of an undo in one slot. undo_ids.c finds the deletes that are taken
  * back. undo_requests.c finds the other requests that have asked for the same messages. undo.c brings the messages
- * back. Thread: as msg/backup.h.
- *
- * Terms: An undo is a restore that takes back deletes; their records in the delete log are "undone". A demand is
- * what a delete by number or by time has asked for, whether the messages were still there or not. A job deletes
- * messages in many channels. To forget a channel is to remove it and its name from all rows. */
+ * back. Thread: as msg/backup.h. */
 #ifndef MSG_BACKUP_UNDOING_H
 #define MSG_BACKUP_UNDOING_H
 
 #include "msg/apply/jobs.h"
 #include "msg/backup/merging.h"
 
-/* A claim: a range of seqs that one delete record covers. */
+/* A *claim*: a range of seqs that one delete record covers. */
 struct claim {
     struct range seqs;
     uint64_t log_index;
@@ -79,7 +75,7 @@ struct sender {
     struct sender *next;
     struct bytes name;
     struct channel channel;
-    struct row_user_channel user_row; /* in the deciding source; log_index is NO_USER_ROW if it has none */
+    struct row_user_channel user_row; /* in the decider; log_index is NO_USER_ROW if it has none */
     uint32_t checked_at_survey;       /* the value of undo.survey_count for which may_be_selected is valid */
     bool may_be_selected;             /* some job may select this user in this channel */
     struct row_user_channel returned; /* covers the messages that have returned; first_seq 0: none has */

@@ -1,18 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Encodes and validates cursors. When a leader copies its rows to another replica in chunks, each chunk carries a
- * cursor: a bookmark that says where the next chunk begins. The cursor has all that the leader needs to continue there.
- * The receiver sends a cursor back, possibly after a restart, so cursors are checked like any other input.
- *
- * Terms:
- * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
- *   reads the rows on the leader, and the sink writes them on the receiver.
- * - A full install sends all rows; a delta sends only those that have changed.
- * - A chunk is the rows that are sent in one piece.
- * - An install runs in steps, one for each kind of rows (enum install_step). A delta sends each changed channel in
- *   parts (enum install_part).
- * - A family is a kind of rows in the store, such as messages or channels.
- */
+/* Encodes and validates the cursors of an install. A cursor has all that the sender needs to continue with the next
+ * chunk. The receiver sends a cursor back, possibly after a restart, so cursors are checked like any other input. */
 #include <string.h>
 
 #include "msg/install/installing.h"
@@ -45,8 +33,6 @@ struct channel cursor_channel(const struct install_cursor *cursor)
     return (struct channel){cursor->channel_type, bytes_of(cursor->id, cursor->id_len)};
 }
 
-/* Writes the cursor's fields to the codec, or reads them from it, depending on the codec's direction. The last
- * argument of codec_u8 and codec_block is the highest valid value or length. */
 static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
 {
     struct bytes channel_id = bytes_of(cursor->id, cursor->id_len);

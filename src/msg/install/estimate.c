@@ -1,25 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Helps the leader choose how to update a replica that is far behind: by sending all rows, or only the changes. This
+/* Helps the leader choose how to update a replica that is far behind: by sending all rows, or only the changes. This
  * file estimates the size of both transfers, with a few seeks per channel.
  *
  * Payload bytes come from the running totals in the message rows. They are exact unless the messages since the base
  * were edited, or have more than DELETED_RANGES_MAX deleted ranges between them. The other bytes of a row are estimated
- * by a constant.
- *
- * Terms:
- * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
- *   reads the rows on the leader, and the sink writes them on the receiver.
- * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
- *   receiver has already applied, and the target, at which the source has taken its snapshot.
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
- *   up to that one, as they were first stored. Later edits differ from them by their "excess".
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together.
- * - A view (view.h) is the state of one channel in the source's snapshot. A visible message is one that is not deleted.
- */
+ * by a constant. */
 #include "msg/install/installing.h"
 
 /* The estimated sizes of rows, without payloads and channel ids. RANGE_BYTES is for each range of a delete record,
@@ -40,7 +25,7 @@ struct estimate {
     struct msg_source *source;
     uint64_t base;
     struct msg_source_estimate *result;
-    struct view view; /* borrows the snapshot of the source */
+    struct view view; /* borrows the snapshot of the sender */
 };
 
 /* Adds `count` rows of `bytes_each` bytes to an estimate. */
@@ -154,8 +139,8 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
     return err;
 }
 
-/* Adds the delete log, which has one record for each delete, to both estimates. A full install sends all records. A
- * delta sends the records after the base, and about one deleted range for each range of seqs in them. */
+/* Adds the delete log to both estimates. A full install sends all records. A delta sends the records after the base,
+ * and about one deleted range for each range of seqs in them. */
 static enum err add_records(struct estimate *estimate, struct why *why)
 {
     struct msg_source *source = estimate->source;

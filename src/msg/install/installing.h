@@ -1,19 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Private header of src/msg/install: the cursor, the source and the sink of an install (msg/install.h).
+/* Private header of src/msg/install: the cursor, the sender and the sink of an install (msg/install.h). A row is *above
+ * the base* if an entry after the base has written it.
  *
- * Terms:
- * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
- *   reads the rows on the leader, and the sink writes them on the receiver.
- * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
- *   receiver has already applied, and the target, at which the source has taken its snapshot.
- * - A row is "above the base" if an entry after the base has written it.
- * - A chunk is the rows that are sent in one piece. Its cursor says where the next chunk begins.
- * - The digest is the sum of the hashes of the rows of the slot. Replicas are compared by it.
- * - A family is a kind of rows in the store, such as messages or channels.
- *
- * Thread: as install.h.
- */
+ * Thread: as install.h. */
 #ifndef MSG_INSTALLING_H
 #define MSG_INSTALLING_H
 
@@ -71,7 +60,7 @@ struct channel cursor_channel(const struct install_cursor *cursor); /* the resul
 /* Returns the step of a full install that sends rows of the family; 0: none. */
 uint8_t step_of_family(enum store_family family);
 
-/* ---- source ------------------------------------------------------------------------------------- */
+/* ---- sender ------------------------------------------------------------------------------------- */
 /* What has changed since the base in the channel that a delta is sending. This is only a cache, which is reloaded from
  * the snapshot if necessary. */
 struct delta_changes {
@@ -135,12 +124,12 @@ MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct w
 MUST_USE enum err source_find_first_new(struct msg_source *source, struct channel_rows rows, uint64_t base,
                                         uint64_t last_seq, uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq,
                                         struct why *why);
-/* Describes in *why that the source could not read `what`. Returns err, but ERR_CORRUPT in place of ERR_NOT_FOUND. */
+/* Describes in *why that the sender could not read `what`. Returns err, but ERR_CORRUPT in place of ERR_NOT_FOUND. */
 enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why);
 
 /* ---- sink --------------------------------------------------------------------------------------- */
-/* The digest and the counts of the rows that the receiver has so far. At the end they must equal those of the
- * source. */
+/* The *tally*: the digest and the counts of the rows that the receiver has so far. At the end they must equal those of
+ * the sender. */
 struct sink_tally {
     struct hash128 digest;
     struct slot_state state;
@@ -192,7 +181,7 @@ void sink_digest_sub(struct msg_sink *sink, struct hash128 hash);
 enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what, struct why *why);
 /* Finds a dedup generation in the sink's tally. NULL: there is none with this id. */
 struct generation *sink_find_generation(struct msg_sink *sink, uint64_t id);
-/* Called when the source has sent its list of dedup generations: `value` is the row STORE_SLOT_GENERATIONS. Replaces
+/* Called when the sender has sent its list of dedup generations: `value` is the row STORE_SLOT_GENERATIONS. Replaces
  * the sink's list with the received list. */
 MUST_USE enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct why *why);
 /* sink_delta.c: merges one row of a delta with what the receiver has. `row` is the decoded form of `raw`. */

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Checks and stores the rows that a replica receives from its leader when the replica is too far behind to catch up
- * from the Raft log. Such a transfer is an *install*, and its receiving side is the *sink*.
+/* The sink of an install: checks and stores the rows that a replica receives.
  *
  * The sink saves its progress (sink_state.c) in the same atomic write as the rows, so both match after a crash. For a
  * full install, the first batch removes the whole state of the slot. Rows then arrive in key order, and their hashes
@@ -9,23 +7,7 @@
  *
  * The install is complete when all chunks have arrived, and the rows add up to the counts and the digest that the
  * leader reports. Only then does a batch set the applied index and remove the INSTALLING marker. Until then the applied
- * index is 0 (full) or the old one (delta).
- *
- * Terms:
- * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
- *   reads the rows on the leader, and the sink writes them on the receiver.
- * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
- *   receiver has already applied, and the target, at which the source has taken its snapshot.
- * - A chunk is the rows that are sent in one piece. Its cursor says where the next chunk begins.
- * - The digest is the sum of the hashes of the rows of the slot. Replicas are compared by it.
- * - A slot value is a small row that belongs to the whole slot, such as its counts (STORE_SLOT_STATE).
- * - The tally is the digest and the counts of the rows that the receiver has so far.
- * - The open batch is the changes that the sink has collected, but not yet written. Reads with the snapshot NULL see
- *   all that is written.
- * - A family is a kind of rows in the store. A full install sends each family in a step of its own.
- * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together.
- */
+ * index is 0 (full) or the old one (delta). */
 #include <string.h>
 
 #include "msg/install/installing.h"
@@ -98,8 +80,8 @@ enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct 
     return OK;
 }
 
-/* Adds a slot value of a full install to the digest. Two values are also decoded into the tally: the floor (which
- * old delete records the slot has removed) and the list of dedup generations. The caller stores the row. */
+/* Adds a slot value of a full install to the digest. Two values are also decoded into the tally: the floor and the list
+ * of dedup generations. The caller stores the row. */
 static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     sink_digest_add(sink, msg_slot_value_hash(sink->slot, (enum store_slot_key)row->number, row->small));
@@ -151,7 +133,7 @@ static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *
 /* Counts a dedup row of a full install in its generation, and adds it to the digest. */
 static enum err tally_dedup_row(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    /* row->number is the id of the row's generation. The source has sent the list of generations before any dedup row,
+    /* row->number is the id of the row's generation. The sender has sent the list of generations before any dedup row,
      * so a valid row always finds its generation. */
     struct generation *generation = sink_find_generation(sink, row->number);
     if (generation == NULL) {
@@ -183,7 +165,7 @@ static enum err add_full_row(struct msg_sink *sink, const struct store_row *row,
     case STORE_MESSAGES:
         sink_digest_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
 
-        /* The store has an index of edited messages, and an index of messages with a time to live. The source does not
+        /* The store has an index of edited messages, and an index of messages with a time to live. The sender does not
          * send these indexes, so rebuild them here. store_put_ttl ignores a message without a time to live. */
         if (row->message.edit.log_index != 0)
             store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
@@ -264,8 +246,8 @@ static bool cursor_matches_rows(const struct msg_sink *sink, const struct instal
     if (sink->kind == MSG_INSTALL_DELTA) /* its rows have no order to check */
         return true;
 
-    /* If the source has finished the step of the last row, the cursor is in a later step. Otherwise it must have that
-     * row's key. In STEP_VALUES the cursor has no key to compare, because it keeps its place in `number`. */
+    /* If the sender has finished the step of the last row, the cursor is in a later step. Otherwise it must have that
+     * row's key. In STEP_VALUES the cursor has no key to compare, because it keeps its position in `number`. */
     if (cursor->step > last.step)
         return true;
     if (cursor->step < last.step)
@@ -336,7 +318,7 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
     }
 
     /* Add the rows to the batch. In a full install, they must continue in key order from the previous cursor. The
-     * chunk's cursor says how many rows of each family the source has sent so far, and the sink must arrive at the same
+     * chunk's cursor says how many rows of each family the sender has sent so far, and the sink must arrive at the same
      * counts. Count in a copy of sink->counts, so that a bad chunk changes no count. */
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
@@ -374,13 +356,13 @@ enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, str
 }
 
 /* ---- end ------------------------------------------------------------------------------------------- */
-/* Describes in *why that `what` differs from the source at the end of the install, and returns ERR_CORRUPT. */
+/* Describes in *why that `what` differs from the sender at the end of the install, and returns ERR_CORRUPT. */
 static enum err mismatch_error(const struct msg_sink *sink, const char *what, struct why *why)
 {
     return why_set(why, ERR_CORRUPT, "an install of slot %u ended with a different %s", sink->slot, what);
 }
 
-/* Checks the slot's counts, such as those of channels and delete records, which the digest does not cover. The source
+/* Checks the slot's counts, such as those of channels and delete records, which the digest does not cover. The sender
  * has sent its counts as the slot value STORE_SLOT_STATE, which is in the store by now. They must equal what the sink
  * has counted. Only an empty slot may lack the value. */
 static enum err check_slot_counts(struct msg_sink *sink, struct why *why)
@@ -403,7 +385,7 @@ static enum err check_slot_counts(struct msg_sink *sink, struct why *why)
     return is_equal ? OK : mismatch_error(sink, "state", why);
 }
 
-/* Checks that all chunks have arrived, and that the rows add up to what the source reports in `end`. */
+/* Checks that all chunks have arrived, and that the rows add up to what the sender reports in `end`. */
 static enum err check_end(struct msg_sink *sink, const struct chunk_end *end, struct why *why)
 {
     struct install_cursor at;

@@ -1,42 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Updates a replica that is too far behind to catch up from the Raft log. Another node sends it a delta: the rows that
- * have changed since some log index. This file merges these rows with those that the receiver already has.
+/* Merges the rows of a delta with those that the receiver already has.
  *
  * A row replaces an existing one only if its log index is higher. A deleted message is never restored. The digest is
  * always the sum over the rows in the store, so a row that exists already does not change it. Therefore it does no harm
  * if the receiver has rows from an earlier, unfinished delta, or has itself applied entries after the base.
  *
  * Changes are collected in a batch, and reads do not see them until the batch is written. So the sink writes the batch
- * before a read that depends on it, for example between a channel's deleted ranges and its messages. A source must send
+ * before a read that depends on it, for example between a channel's deleted ranges and its messages. A sender must send
  * each key only once; otherwise the digest differs at the end.
  *
  * A received deleted range replaces all existing deleted ranges inside it, and the messages in the gaps between them.
- * These messages are not read: their digest is the difference of the running totals at both ends of the gap, plus
- * the changes by edits (row_edit.excess). To keep batches small, at most REMOVALS_PER_BATCH existing ranges are
- * replaced at a time. After each such step, the store has one valid deleted range for the part that is done.
+ * These messages are not read: their digest is the difference of the running totals at both ends of the gap, plus the
+ * changes by edits (row_edit.excess). To keep batches small, at most REMOVALS_PER_BATCH existing ranges are replaced at
+ * a time. After each such step, the store has one valid deleted range for the part that is done.
  *
- * Terms:
- * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
- *   sends the rows, and the sink writes them on the receiver. A delta is an install that sends only what has changed
- *   since a log index, the base.
- * - The merge functions get a received row twice: decoded (`row`), and as it is stored (`raw`). row->number is the
- *   number in its key: a seq, the start of a deleted range, the log index of a delete record, or an id.
- * - A chunk is the rows that the source sends in one piece.
- * - The tally is the counts and the digest (the sum of the hashes) of the rows that the receiver has so far.
- * - The open batch is the changes that the sink has collected, but not yet written. All reads pass NULL as the
- *   snapshot, and so see all that is written.
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
- *   up to that one, as they were first stored. Later edits differ from them by their "excess".
- * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
- *   been removed.
- * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together.
- * - A user row says that a user has written in a channel. These rows form the index of users.
- * - A slot value is a small row that belongs to the whole slot, such as its counts (STORE_SLOT_STATE).
- */
+ * The merge functions get a received row twice: decoded (`row`), and as it is stored (`raw`). */
 #include <string.h>
 
 #include "msg/apply/proof.h"
@@ -61,9 +39,9 @@ static enum err remove_record(struct msg_sink *sink, const struct row_delete_rec
 }
 
 /* ---- values of the slot ------------------------------------------------------------------------ */
-/* The source has raised its floor to `floor`, and dropped old records from its delete log. Drops the same records on
- * the receiver, looking only at the log indexes in `range`. Some records in `range` may stay, because the records of
- * clients' deletes can be kept longer than others (floor_removes). The last removals are left in the open batch. */
+/* The sender has raised its floor to `floor`, and dropped old records from its delete log. Drops the same records on
+ * the receiver, looking only at the log indexes in `range`. Some records in `range` may stay (floor_removes). The last
+ * removals are left in the open batch. */
 static enum err remove_old_records(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
 {
     enum err err = OK;
@@ -97,8 +75,8 @@ static enum err remove_old_jobs(struct msg_sink *sink, uint64_t *from, uint64_t 
     return err == OK ? write_if_large(sink, why) : err;
 }
 
-/* Adopts the source's floor, which is encoded in `value`. Removes what the source has removed when it raised its
- * floor: old delete records, ended delete jobs, and proofs (the rows that say when all nodes had purged deletes). */
+/* Adopts the sender's floor, which is encoded in `value`. Removes what the sender has removed when it raised its floor:
+ * old delete records, ended delete jobs, and proofs. */
 static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct why *why)
 {
     struct floor old = sink->tally.state.floor, floor;
@@ -107,9 +85,7 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     if (floor.index == old.index && floor.requested == old.requested)
         return OK;
 
-    /* A floor has two log indexes: `requested` for the records of deletes that clients have asked for, and `index` for
-     * the other records. Both may have risen, so there are two ranges of the log to clean. floor_passed_range returns
-     * them. */
+    /* Both log indexes of the floor may have risen, so there are two ranges of the log to clean. */
     enum err err = OK;
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
         err = remove_old_records(sink, floor, floor_passed_range(old, floor, part), why);
@@ -128,8 +104,8 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     return err;
 }
 
-/* Adopts the source's list of dedup generations, which is encoded in `value`. Removes the rows of the generations
- * that the source no longer has. */
+/* Adopts the sender's list of dedup generations, which is encoded in `value`. Removes the rows of the generations
+ * that the sender no longer has. */
 static enum err merge_generations(struct msg_sink *sink, struct bytes value, struct why *why)
 {
     struct slot_state old = sink->tally.state;
@@ -149,7 +125,7 @@ static enum err merge_generations(struct msg_sink *sink, struct bytes value, str
 }
 
 /* Adds the removal of all user rows to the open batch, and subtracts them from the digest. *ret_has_removed must be
- * false at the call, and becomes true if there was a row. A delta cannot say which user rows the source has removed. So
+ * false at the call, and becomes true if there was a row. A delta cannot say which user rows the sender has removed. So
  * the receiver removes all, and the delta sends the remaining ones again (source_delta.c). */
 static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
 {
@@ -171,7 +147,7 @@ static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_remove
 }
 
 /* Replaces a slot value by the received one, whose bytes are row->small. For three values, a change means that the
- * source has removed rows, which the receiver must remove too: the floor, the list of dedup generations, and
+ * sender has removed rows, which the receiver must remove too: the floor, the list of dedup generations, and
  * STORE_SLOT_SENDERS_DROPPED. */
 static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                                  struct why *why)
@@ -196,10 +172,9 @@ static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *
     sink_digest_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
 
-    /* STORE_SLOT_SENDERS_DROPPED is the log index of the last DROP_SENDERS, a command that removes user rows. If it has
-     * changed, the receiver has missed such a command, and cannot tell which rows are gone. So it removes all, and the
-     * source sends again those that remain. The removal is in the same batch as the value, so that a crash cannot
-     * separate them. */
+    /* STORE_SLOT_SENDERS_DROPPED is the log index of the last DROP_SENDERS. If it has changed, the receiver has missed
+     * such a command, and cannot tell which rows are gone. So it removes all, and the sender sends again those that
+     * remain. The removal is in the same batch as the value, so that a crash cannot separate them. */
     bool has_missed_drop = key == STORE_SLOT_SENDERS_DROPPED && !bytes_is_equal(old, row->small);
     if (!has_missed_drop)
         return OK;
@@ -212,7 +187,7 @@ static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *
 }
 
 /* ---- rows with a log index -------------------------------------------------------------------------- */
-/* Removes the notes that `note` has replaced on the source. merge_floor has removed those up to the floor, perhaps in
+/* Removes the notes that `note` has replaced on the sender. merge_floor has removed those up to the floor, perhaps in
  * the open batch. */
 static enum err remove_replaced_notes(struct msg_sink *sink, const struct row_delete_record *note, struct why *why)
 {
@@ -275,7 +250,7 @@ static enum err merge_channel_row(struct msg_sink *sink, const struct store_row 
 static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                             struct why *why)
 {
-    /* row->number is the id of the row's generation. The source sends the list of generations first, so a valid row
+    /* row->number is the id of the row's generation. The sender sends the list of generations first, so a valid row
      * always finds its generation. */
     struct generation *generation = sink_find_generation(sink, row->number);
     if (generation == NULL) {
@@ -384,7 +359,7 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
     while (err == OK && count < REMOVALS_PER_BATCH && store_iter_next(iter)) {
         const struct row_deleted *existing = store_iter_deleted_row(iter);
 
-        /* Deleted ranges only grow, and the source is ahead of the receiver. So an existing range that overlaps
+        /* Deleted ranges only grow, and the sender is ahead of the receiver. So an existing range that overlaps
          * `received` must lie wholly inside it. */
         if (existing->start < received->start || existing->end > received->end) {
             err = why_set(why, ERR_CORRUPT,
@@ -585,7 +560,7 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
 {
     uint64_t seq = row->number;
 
-    /* A deleted message never returns, whatever the source sends. */
+    /* A deleted message never returns, whatever the sender sends. */
     bool is_deleted = false;
     enum err err = load_channel(sink, row->channel, seq, why);
     if (err == OK)
@@ -625,8 +600,8 @@ struct hash128 users_family_row_hash(const struct store_row *row)
     return row_user_channel_hash(row->slot, row->channel, row->from_uid, &row->user_channel);
 }
 
-/* Stores the row of a delete job (a delete across many channels), unless the receiver's row is as new. If the row shows
- * that a job for certain users has finished, also removes all user rows, and may write the open batch. */
+/* Stores the row of a delete job, unless the receiver's row is as new. If the row shows that a job for certain users
+ * has finished, also removes all user rows, and may write the open batch. */
 static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     const struct row_delete_job *received = &row->delete_job;
@@ -640,7 +615,7 @@ static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *
 
     /* When a job that selects users is done, it may remove their user rows. If the receiver has missed the end of such
      * a job, it must remove these rows too. But it cannot tell which, because a finished job no longer has the names of
-     * its users (they are "withheld"). So it removes all user rows. The source then sends again those that remain. */
+     * its users. So it removes all user rows. The sender then sends again those that remain. */
     bool has_missed_end = received->state == DELETE_JOB_DONE && (!is_known || existing.state == DELETE_JOB_RUNNING);
     bool has_removed = false;
     if (has_missed_end && (received->selection.withheld & SELECTION_FROM_UID) != 0) {
@@ -674,12 +649,11 @@ static enum err merge_user_row(struct msg_sink *sink, const struct store_row *ro
     return OK;
 }
 
-/* Stores a proof, unless the receiver has it already, for example from an interrupted delta. A proof is a row that says
- * when all nodes had purged from their files the messages deleted up to the log index `purged`. It never changes. */
+/* Stores a proof, unless the receiver has it already, for example from an interrupted delta. A proof never changes. */
 static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    /* proofs_find returns the first proof for this scope (kind of purge) whose `purged` is at least the given one,
-     * so test for equality. */
+    /* proofs_find returns the first proof for this scope whose `purged` is at least the given one, so test for
+     * equality. */
     struct row_proof existing;
     enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.scope, row->proof.purged, &existing);
     if (err == OK && existing.purged == row->proof.purged)

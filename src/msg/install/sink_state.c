@@ -1,23 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Begins to receive a copy of a slot from the leader (an install), and stores how far the copy has come, so that it can
- * continue after a restart.
+/* Begins to receive an install, and stores how far it has come, so that it can continue after a restart.
  *
  * An unfinished install has two rows of its own, which its first batch writes. STORE_SLOT_INSTALLING, the marker, shows
  * that an install has begun and not ended; the caller chooses its content. STORE_SLOT_SINK is the progress
- * (sink_fields).
- *
- * Terms:
- * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
- *   reads the rows on the leader, and the sink writes them on the receiver.
- * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
- *   receiver has already applied, and the target, at which the source has taken its snapshot.
- * - The progress of a sink is the chunks (pieces of the install) that it has written, and its tally: the counts and the
- *   digest (the sum of the hashes) of the rows that the receiver has so far.
- * - A slot value is a small row that belongs to the whole slot.
- * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together.
- */
+ * (sink_fields). */
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,8 +13,7 @@
 #include "wire/limits.h"
 
 /* ---- the stored progress ----------------------------------------------------------------------- */
-/* Writes the progress of a sink to the codec, or reads it from there, depending on the codec's direction. The bytes
- * are the slot value STORE_SLOT_SINK. */
+/* Writes or reads the progress of a sink, the slot value STORE_SLOT_SINK. */
 static void sink_fields(struct codec *codec, struct msg_sink *sink)
 {
     struct slot_state *state = &sink->tally.state;
@@ -44,7 +29,6 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
     for (int i = 0; i < STORE_FAMILIES; i++)
         CODEC_NUMBERS(codec, &sink->counts[i]);
 
-    /* The tally. Its floor is the log index up to which the records of old deletes are removed. */
     codec_hash(codec, &sink->tally.digest);
     CODEC_NUMBERS(codec, &state->floor.index, &state->floor.requested, &state->channels, &state->delete_records);
     codec_bool(codec, &state->has_generations_row);
@@ -56,7 +40,7 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
         codec_hash(codec, &generation->digest);
     }
 
-    /* The cursor tells the source where the next chunk begins. */
+    /* The cursor tells the sender where the next chunk begins. */
     codec_block(codec, &cursor, WIRE_CURSOR_MAX_BYTES);
     if (codec_is_reading(codec)) {
         sink->kind = (enum msg_install_kind)kind;
@@ -185,7 +169,7 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
 static void begin_full(struct msg_sink *sink, struct store_batch *batch)
 {
     static const struct row_applied nothing_applied;
-    /* An empty slot has one dedup generation. The source's list replaces it when it arrives. */
+    /* An empty slot has one dedup generation. The sender's list replaces it when it arrives. */
     sink->tally.state.generations_count = 1;
     sink->has_changed_rows = true;
     store_remove_slot_state(batch, sink->slot);

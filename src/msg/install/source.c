@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Reads a slot's rows on the leader, to send them to a replica that cannot catch up from the Raft log. This transfer is
- * called an install. All rows come from one snapshot of the store, and are sent in chunks.
+/* The sender of an install: reads a slot's rows from one snapshot of the store, chunk by chunk.
  *
  * Within an install, the same cursor always gives the same chunk. So after a broken connection, only the chunks that
  * were in transit are sent again. The cursor also counts the rows sent so far, and the install's last frame (END)
@@ -11,22 +9,7 @@
  * user rows, each in key order and as they are stored. Reading a row checks its CRC. Iterators are closed at the end of
  * each chunk. source_delta.c produces the rows of a delta.
  *
- * A table can be damaged in a place that holds only deleted messages. A full install skips such damage.
- *
- * Terms:
- * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
- *   reads the rows on the leader, and the sink writes them on the receiver.
- * - A full install sends all rows. A delta sends only what has changed between two log indexes: the base, which the
- *   receiver has already applied, and the target, at which the source has taken its snapshot.
- * - A chunk is the rows that are sent in one piece. Its cursor says where the next chunk begins.
- * - A step is the stage of an install that sends one kind of rows (enum install_step). A family is such a kind of rows
- *   in the store.
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - The delete log has a record for each delete. Its floor is the log index up to which old records may have been
- *   removed.
- * - A table is one of RocksDB's data files.
- */
+ * A table can be damaged in a part that holds only deleted messages. A full install skips such damage. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -53,13 +36,11 @@ static bool note_last_job_change(void *changed_index, const struct job_entry *en
 static enum err load_delta_limits(struct msg_source *source, struct why *why)
 {
     /* A delta needs all delete records after its base, so the base must not be below the floor. Nor may it be below the
-     * last FORGET command, which removes a channel and every mention of its name. No row is left that could tell the
-     * receiver which channel to remove. */
+     * last FORGET command. No row is left that could tell the receiver which channel to remove. */
     source->first_base = MAX(source->state.floor.index, source->state.last_forget_index);
 
-    /* When a delete job (a delete across many channels) ends, it may remove user rows, which say who has written in
-     * which channel. A delta cannot name the removed rows, so it has to send all that remain. Find the last change of
-     * any ended job. job_changed_index stays 0 if there is none after first_base. */
+    /* When a delete job ends, it may remove user rows. A delta cannot name the removed rows, so it has to send all that
+     * remain. Find the last change of any ended job. job_changed_index stays 0 if there is none after first_base. */
     const struct job_range ended = jobs_changed_after(source->first_base);
     enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_last_job_change,
                                     &source->job_changed_index);
@@ -112,7 +93,7 @@ void msg_source_info(const struct msg_source *source, struct msg_source_info *re
 
 enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind, uint64_t base, struct why *why)
 {
-    assert(source->kind == 0); /* a source is started only once */
+    assert(source->kind == 0); /* a sender is started only once */
     assert(kind == MSG_INSTALL_DELTA || kind == MSG_INSTALL_FULL);
     assert(kind == MSG_INSTALL_DELTA || base == 0);
 
@@ -172,7 +153,7 @@ bool source_add_row(struct chunk_writer *writer, const struct store_row *row)
     return source_add(writer, row->family, buf_bytes(&source->key), buf_bytes(&source->row));
 }
 
-/* Sends the slot values: the small replicated rows that belong to the whole slot, such as its floor and its counts. */
+/* Sends the replicated slot values. */
 enum err source_add_values(struct chunk_writer *writer, struct why *why)
 {
     const enum store_slot_key *keys = store_replicated_keys;
@@ -352,7 +333,7 @@ static void enter_next_step(struct install_cursor *at)
     at->id_len = at->key_len = 0;
 }
 
-/* Decodes a cursor, and checks that it belongs to this source. Empty bytes give the cursor of the beginning. */
+/* Decodes a cursor, and checks that it belongs to this sender. Empty bytes give the cursor of the beginning. */
 static enum err read_cursor(const struct msg_source *source, struct bytes bytes, struct install_cursor *ret,
                             struct why *why)
 {
@@ -414,7 +395,7 @@ enum err msg_source_end(const struct msg_source *source, struct bytes cursor, st
         return why_set(why, ERR_BAD_FORMAT, "this install of slot %u is not complete", source->slot);
 
     ret->target = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
-    ret->digest = source->applied.digest; /* the sum of the hashes of the slot's rows */
+    ret->digest = source->applied.digest;
     /* The frame has the number of rows of each family. Its unused counts are 0. */
     memset(ret->counts, 0, sizeof(ret->counts));
     memcpy(ret->counts, at.counts, sizeof(at.counts));

@@ -1,17 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Updates a replica that is too far behind to catch up from the Raft log. This file runs on the sending node, and
- * selects the stored rows that have changed since the replica fell behind. These rows are called a delta.
+/* Selects the rows of a delta, on the sender.
  *
- * The receiver has applied the log up to index A, the base. The snapshot of the source is at index T, the target. After
+ * The receiver has applied the log up to index A, the base. The snapshot of the sender is at index T, the target. After
  * the slot-wide values, a delta sends what has changed in between:
  *
- * 1. STEP_RECORDS: the delete records in (A, T]. Each says what one delete has removed.
+ * 1. STEP_RECORDS: the delete records in (A, T].
  * 2. STEP_CHANGES: for each changed channel, in key order:
  *      PART_DELETED_RANGES  each deleted range that contains a seq deleted in (A, T], a new hole or a new skipped seq
  *      PART_MESSAGES        the older messages edited after A; then those stored after A, each with its dedup row
  *      PART_DEDUP_ROW       only if a chunk has ended between a message and its dedup row: that row
- *      PART_ROW             the channel row, which has the channel's metadata
+ *      PART_ROW             the channel row
  *      PART_DEDUP_SCAN      A dedup row's key is computed from its message. So if a message stored after A may have
  *                           been deleted, PART_MESSAGES sends no dedup rows, and this part finds them by a scan.
  * 3. STEP_CHANGED_USERS: the user rows and the rows of delete jobs written after A, found by a scan. No row says which
@@ -22,25 +20,9 @@
  * Within a channel, seqs are in log order, so the messages after A are the last ones. An exponential search from the
  * end finds the first of them.
  *
- * The delete records say which seqs were deleted since A. The store merges adjacent deletes into one deleted range.
- * So the start seqs of the deletes are sorted, and each deleted range is looked up only once. At most CHANGES_WINDOW
- * of these seqs are kept at a time.
- *
- * Terms:
- * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
- *   is its sending side. A delta is an install that sends only what has changed.
- * - A row is "above the base" if a log entry after A has written it.
- * - A chunk is the rows that are sent in one piece. Its cursor (writer->at) says where the next chunk begins; at.number
- *   is the last item sent.
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - A hole is a range of seqs that an import has added without messages. Skipped seqs were left out, for example by a
- *   restore. Both are stored as deleted ranges.
- * - The window (changes->starts) is the start seqs of deletes that are in memory for the current channel.
- * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together.
- * - A user row says that a user has written in a channel.
- */
+ * The delete records say which seqs were deleted since A. The store merges adjacent deletes into one deleted range. So
+ * the start seqs of the deletes are sorted, and each deleted range is looked up only once. At most CHANGES_WINDOW of
+ * these seqs, the *window*, are kept at a time. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -51,8 +33,8 @@
  * long. */
 enum { CHANGES_WINDOW = 65536, CHANNELS_PER_ITERATOR = 4096, ROWS_PER_ITERATOR = 100000 };
 
-/* Asserts that the base is recent enough. A delta reports deletes only through their records, and those up to the
- * floor may be gone. And it cannot report that a channel was removed together with its name (FORGET). */
+/* Asserts that the base is recent enough. A delta reports deletes only through their records, and those up to the floor
+ * may be gone. And it cannot report that a channel was forgotten. */
 static void assert_delta_is_possible(const struct msg_source *source)
 {
     assert(source->kind == MSG_INSTALL_DELTA);
@@ -288,9 +270,8 @@ static bool needs_dedup_scan(const struct delta_changes *changes)
 }
 
 /* ---- parts of a channel ---------------------------------------------------------------------------- */
-/* Adds the channel's changed deleted ranges to the chunk, until the chunk is full. changes->starts (the window) has the
- * first seqs of deletes that the receiver has missed, in ascending order. For each seq, the stored range that contains
- * it is sent.
+/* Adds the channel's changed deleted ranges to the chunk, until the chunk is full. The window has the first seqs of
+ * deletes that the receiver has missed, in ascending order. For each seq, the stored range that contains it is sent.
  *
  * Several deletes can share a range: deletes of 3-5 and 6-9 are stored as 3-9. To send that range only once,
  * writer->at.number remembers the last seq that was sent, here 9. */
@@ -324,7 +305,7 @@ static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel
 }
 
 /* Adds the channel's deleted ranges that have changed since the base, until the chunk is full. The ranges are looked up
- * by the start seqs of the deletes. Only a limited number of these seqs, the window, is in memory at a time. */
+ * by the start seqs of the deletes. */
 static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &writer->source->changes;
@@ -464,7 +445,7 @@ static enum err add_new_messages(struct chunk_writer *writer, struct channel cha
 }
 
 /* Whether the receiver needs a row that a scan has found. Normally it needs those above the base. The row is a dedup
- * row or is of the family STORE_USERS, which has user rows, delete jobs, and the proofs that deletes were purged. */
+ * row or is of the family STORE_USERS. */
 static bool receiver_needs(const struct msg_source *source, const struct store_row *row)
 {
     if (row->family == STORE_DEDUP)

@@ -1,32 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tells a client that keeps a copy of a channel what has changed since it last asked (msg_get_changes, msg/changes.h).
- * The answer is built in two phases:
+/* Tells a reader what has changed in a channel since its position (msg_get_changes, msg/changes.h). The answer is built
+ * in two phases:
  *
- * 1. Deletes and edits. They normally come from the delete log. If the records that the client needs have expired, it
- * gets all deleted ranges and all edited messages of the channel instead. If the channel has been forgotten, the client
- * is told to drop its whole copy. A message that was edited several times is sent once, in its current version.
+ * 1. Deletes and edits. They normally come from the delete log. If the records that the reader needs have expired, it
+ *    gets all deleted ranges and all edited messages of the channel instead. If the channel has been forgotten, the
+ *    reader is told to drop its whole copy. A message that was edited several times is sent once, in its current
+ *    version.
  *
  * 2. New messages. They are read as a page (page.c).
  *
- * If the answer becomes full, its flag `more` tells the reader to ask again.
+ * If the answer becomes full, its flag `more` tells the reader to ask again. An answer reports the entries up to
+ * through_index: the limit of the query, or else the last applied entry.
  *
  * Each delete and edit writes the channel row. So two point reads, of that row and of the next seq, show that a
- * channel has not changed.
- *
- * Terms:
- * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A reader is a client that keeps a copy of a channel. Its position says what it has: the deletes and edits up to a
- *   log index, and the messages up to a seq. To "drop" seqs is to remove their messages from that copy.
- * - A history is the life of a cluster between two restores. A position with history 0 is that of a new reader.
- * - An answer reports the log entries up to through_index: the limit of the query, or else the last applied entry.
- * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
- *   been removed.
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - To forget a channel (the command FORGET) is to remove an empty channel together with its name.
- * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
- *   the time and totals at the last seq. A visible message is one that is not deleted.
- */
+ * channel has not changed. */
 #include <stdlib.h>
 
 #include "msg/query/view.h"
@@ -416,7 +403,7 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
         /* The range in the record of an edit is the seq of the edited message. */
         if (delete_is_edit(&row->origin) && row->ranges_count > 0)
             err = add_edited_message(lookup, row->ranges[0].start, row->log_index);
-        else if (!record_is_note(row)) /* a note records a request that found nothing to delete */
+        else if (!record_is_note(row))
             add_delete_record(lookup, row, &records_capacity);
         lookup->position.index = row->log_index;
     }
@@ -683,9 +670,8 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
         return OK;
     }
 
-    /* Begin with an empty answer that leaves the reader where it is. (`start` is the reader's position after the
-     * answer's edits and deleted ranges, and `next` its position after the whole answer.) All readers of the query
-     * share `lookup`, so clear what the previous reader has left there. */
+    /* Begin with an empty answer that leaves the reader where it is. All readers of the query share `lookup`, so clear
+     * what the previous reader has left there. */
     *ret = (struct msg_change){.start = *given, .next = *given};
     lookup->change = ret;
     lookup->deleted = lookup->covered_by_records = (struct range_list){0};

@@ -1,18 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Queries about one channel, the channels of a slot, and a slot as a whole.
- *
- * Terms:
- * - A slot is a shard of the channels. Its applied index is the number of the last Raft log entry that this replica has
- *   applied. Its digest is a hash of its rows, by which replicas are compared.
- * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
- *   the time and totals at the last seq. A visible message is one that is not deleted.
- * - A legal hold forbids all deletes in the channels that it covers.
- * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
- *   been removed.
- * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together.
- */
+/* Queries about one channel, the channels of a slot, and a slot as a whole. */
 #include "msg/query/view.h"
 
 /* Fills *ret with the counters, the settings and the legal hold of the view's channel. The bounds must be loaded. */

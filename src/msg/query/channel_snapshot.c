@@ -1,25 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Implements struct view (view.h), the state of one channel in one snapshot of the store, and the searches in it. Every
+/* Implements struct view (view.h), the state of one channel in one snapshot of the store, and the searches in it. Every
  * query of a channel starts by opening a view.
  *
  * Opening a view reads only the channel row and the last message. The channel's counts and bytes are computed from the
- * running totals in these two rows.
- *
- * Terms:
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A message is visible if it is not deleted.
- * - The bounds of a view are first_seq (the first visible seq; 0: none), last_seq, last_timestamp_ms and totals.
- * - The channel row has the channel's counts. A send does not write it, so messages can follow its last_seq. Its
- *   first_deleted_end is the end of the deleted range that begins at seq 1.
- * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
- *   up to that one, as they were first stored. An edit does not change them.
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
- *   ranges.
- * - A head is the state of a channel in the cache of the thread that applies the Raft log.
- * - A legal hold forbids all deletes in the channels that it covers.
- */
+ * running totals in these two rows. */
 
 #include "msg/apply/expiry.h"
 #include "msg/query/view.h"
@@ -378,7 +362,7 @@ void view_describe_channel(const struct view *view, const struct holds *holds, s
         .hold = hold == NULL ? BYTES_NONE : arena_copy(arena, hold->name),
         .applied_index = view->applied.index,
     };
-    retention_decode(view->row.retention, ret); /* the channel's limits, beyond which old messages expire */
+    retention_decode(view->row.retention, ret);
 
     /* List the first DELETE_RANGES_MAX ranges of skipped seqs. The answer omits any further ones. */
     uint32_t count = skipped_count(view->row.skipped);

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Checks this node's copy of a slot for database rows that are damaged or contradict each other. The entry point,
+/* Checks this node's replica of a slot for rows that are damaged or contradict each other. The entry point,
  * msg_recompute, reads all rows of the slot in one snapshot.
  *
- * It recomputes the digest, the sum of the hashes of all rows that belong to the replicated state. Reading a
- * row checks its CRC. It also checks each channel from seq 1 on:
+ * It recomputes the digest. Reading a row checks its CRC. It also checks each channel from seq 1 on:
  *   - every seq is a message row or inside a deleted range;
  *   - the running totals (struct totals) continue from each message or deleted range to the next;
  *   - deleted ranges neither overlap nor touch;
@@ -14,25 +12,7 @@
  *   - the sender of each message has a row for the channel in the index of users.
  *
  * A row that cannot be read ends the check with an error. Any other inconsistency is reported in `inconsistency`, and
- * the check continues, so that the caller gets both the digest and the first inconsistency.
- *
- * Terms:
- * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
- *   up to that one, as they were first stored. Later edits differ from them by their "excess".
- * - A walk is the pass over the messages and deleted ranges of one channel, in seq order.
- * - A user row says that a user has written in a channel. These rows form the index of users.
- * - The ttl index lists the messages that have a time to live, by the time at which they expire.
- * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
- *   been removed.
- * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together.
- * - A job deletes messages in many channels. A proof is a row that says when all nodes had removed deleted messages
- *   from their files.
- * - A slot value is a small row that belongs to the whole slot, such as its counts (STORE_SLOT_STATE).
- */
+ * the check continues, so that the caller gets both the digest and the first inconsistency. */
 #include "msg/apply/users.h"
 #include "store/forgotten.h"
 #include "store/jobs.h"
@@ -186,8 +166,7 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     }
     walk->has_channel_row = err == OK;
 
-    /* A channel can skip seqs: for example, a restore from a backup leaves a gap so that no seq is used twice. Skipped
-     * seqs are stored as deleted ranges, so deleted_count must include them. */
+    /* Skipped seqs are stored as deleted ranges, so deleted_count must include them. */
     uint64_t skipped_seqs = skipped_in(walk->channel_row.skipped, (struct range){1, MSG_SEQ_MAX});
     if (skipped_seqs > walk->channel_row.deleted_count)
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped_seqs);
@@ -260,8 +239,8 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     if (edit->log_index > walk->channel_row.log_index)
         report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
 
-    /* The excess is the edited message minus the original one: 4 bytes if it grew from 10 to 14. Running totals count
-     * the original, but walk_message is about to add the edited message. So subtract the excess. */
+    /* Running totals count the message as it was first stored, but walk_message is about to add the edited message. So
+     * subtract the excess. */
     walk->totals.bytes -= edit->excess.bytes;
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
 
@@ -351,8 +330,7 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
 }
 
 /* Checks that message `seq` can be found by its sender, from_uid. For that, the sender needs a user row for this
- * channel, with a first_seq at or before seq. The row must not be marked as idle, which says "this user has no message
- * left here". */
+ * channel, with a first_seq at or before seq. The row must not be marked as idle. */
 static enum err check_sender_row(struct row_check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
                                  struct why *why)
 {
@@ -518,8 +496,7 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
         struct channel channel = store_iter_channel(iter);
         add_to_digest(check, row_deleted_hash(check->slot, channel, store_iter_deleted_row(iter)));
 
-        /* When a channel is removed together with its name, its deleted range stays under a pseudonym (a hash of the
-         * name), so that a new channel with that name reuses no seq. Such a range rightly has no channel row. */
+        /* The deleted range of a forgotten channel stays under a pseudonym, and rightly has no channel row. */
         if (!channel_is_pseudonym(channel)) {
             check->ret->deleted_ranges++;
             err = check_has_channel(check, channel, why);
@@ -554,8 +531,7 @@ static enum err check_index_row_count(struct row_check *check, struct store_iter
 /* Adds the records of the delete log to the digest. Checks that no record is too old or too new to exist. */
 static enum err check_delete_log(struct row_check *check, const struct slot_state *state, struct why *why)
 {
-    /* If a client has requested a delete, its record may be kept even after the floor has passed it. The slot stores
-     * the number of records at or below the floor. Count them again, to verify that number. */
+    /* The slot stores the number of records at or below the floor. Count them again, to verify that number. */
     uint64_t kept_count = 0;
     enum err err = OK;
     struct store_iter *iter = store_iter_delete_log(check->store, check->snapshot, check->slot, /* channel */ NULL,

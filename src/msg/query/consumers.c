@@ -1,14 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds out how far consumers lag behind in processing the deletes of one slot. The lag of a consumer begins at the
- * time of the oldest delete that it has not confirmed.
- *
- * Terms:
- * - A consumer is a named reader of the change feed, with a filter on channels. It confirms a log index of a slot (a
- *   shard of the channels) when it has processed all changes up to that entry of the slot's Raft log.
- * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
- *   been removed.
- * - A note is a delete record that has deleted nothing, because the requested messages were already gone.
- */
+ * time of the oldest delete that it has not confirmed. */
 #include "msg/apply/state.h"
 
 /* The most delete records that are examined for one consumer, not counting notes. */

@@ -1,16 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Answers queries about the delete log, which has a record for each delete and edit.
- *
- * Old records are removed over time. A slot's floor (struct floor) says up to which log index they may be gone. It has
- * a separate limit for the records of requested deletes, which can be kept longer.
- *
- * Terms:
- * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
- * - A record is identified by its slot and the log index of its delete.
- * - A requested delete is one that a client has asked for, as opposed to an expiry or an edit.
- * - The trace of a record is what it still says about its channel after the channel's name was erased.
- */
+/* Answers queries about the delete log. */
 #include "msg/query/view.h"
 
 enum { RECORDS_READ_MAX = 2000 }; /* limit on the records that one query reads */

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Tells a client (the reader) which messages were added, edited or deleted in one slot since its last query. The entry
- * point is msg_get_feed (msg/feed.h).
+/* Tells a reader which messages were added, edited or deleted in one slot since its last query. The entry point is
+ * msg_get_feed (msg/feed.h).
  *
  * A reader that keeps up is served from the recent changes in memory (msg/recent.h), which say which rows to read. For
- * any other reader the slot is scanned. A scan covers the entries from the reader's log index to the "target", which is
+ * any other reader the slot is scanned. A scan covers the entries from the reader's log index to the *target*, which is
  * the applied index at the start of the scan. It has two phases:
  * - RECORDS sends the delete log. Only the log shows the deletes of a channel that is forgotten before CHANNELS
  *   reaches it.
@@ -14,23 +13,7 @@
  * - CHANNELS also sends the deleted ranges and the edits of each channel that has changed.
  * - NUMBERS, if a channel was forgotten, sends all channel numbers (row_channel.number) that are not in use, so that
  *   the reader drops the channels that had them. It comes last, so that it includes the channels that are forgotten
- *   during the scan.
- *
- * Terms:
- * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
- * - A feed is one stream of the messages, edits and deletes of many channels. The reader is the client that follows it.
- *   Its progress is the log index up to which it has all changes, and the state of its scan, if any. A cursor is
- *   the progress in the form that the client keeps. A batch is the events that one query returns.
- * - A position (struct msg_position) says how much of one channel the reader has.
- * - A history is an id of the Raft logs that a position refers to. It is never 0.
- * - A recent change is either a delete, or consecutive messages of one channel that one entry has stored.
- * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
- *   been removed.
- * - A note is a delete record that has deleted nothing, because the requested messages were already gone.
- * - To forget a channel (the command FORGET) is to remove an empty channel together with its name.
- * - A channel number identifies a channel without its name. FEED_FORGET and cursors use it.
- * - A view (view.h) reads one snapshot of the store; view_move_to_channel reads the row of a channel into it.
- */
+ *   during the scan. */
 #include <stdlib.h>
 
 #include "msg/query/view.h"
@@ -282,8 +265,8 @@ static enum err add_recent_changes(struct feed_walk *walk, const struct collecte
 
 /* ---- scanning ----------------------------------------------------------------------------------- */
 
-/* Moves the scan to the start of a phase: clears its place in the old phase, and keeps what belongs to the whole scan.
- * FEED_NO_SCAN ends the scan: the reader is then at its target. */
+/* Moves the scan to the start of a phase: clears its position in the old phase, and keeps what belongs to the whole
+ * scan. FEED_NO_SCAN ends the scan: the reader is then at its target. */
 static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
 {
     struct feed_scan *scan = &walk->progress.scan;

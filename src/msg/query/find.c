@@ -1,20 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Finds single messages by seq or by client_msg_no. This needs no extra index: the seq is part of a message's key, and
- * during the dedup window a dedup row maps the client_msg_no to the seq.
- *
- * Terms:
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - client_msg_no is an id that a sender gives a message. The code also calls it a "name".
- * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together. The dedup window is the time for which they are kept.
- * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
- *   the time and totals at the last seq. A visible message is one that is not deleted.
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
- *   ranges.
- * - A picker collects the answer of a query for several messages.
- */
+/* Finds single messages by seq or by client_msg_no. This needs no extra index: the seq is part of a message's key, and
+ * during the dedup window a dedup row maps the client_msg_no to the seq. A query calls a client_msg_no a `name`. */
 #include <stdlib.h>
 #include <string.h>
 

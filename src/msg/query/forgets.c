@@ -1,27 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Finds the empty channels that a delete job should remove, and builds a FORGET command for each.
+/* Finds the empty channels that a delete job should remove, and builds a FORGET command for each. The result of one
+ * query is a *plan*.
  *
- * The index of users has a "user row" for each user and each channel in which that user has written. A FORGET command
- * must remove the channel's user rows too, so it lists their users. The index is sorted by user, so finding the users
- * of a channel means reading the whole index. One query therefore handles many channels at once.
- *
- * Terms:
- * - To forget a channel is to remove an empty channel together with its name. A plan is the result of one query:
- *   the FORGET commands for some channels of a slot (a shard of the channels).
- * - The selection, or selector, is the conditions by which a delete job chooses channels and users.
- * - A candidate is a selected channel without messages.
- * - A job that selects by user (selection.from_uid) finds its channels through the user rows of those users. A
- *   candidate's selected_user is one of them who has written in it.
- * - A legal hold forbids all deletes in the channels that it covers.
- * - A view (view.h) reads channels from one snapshot of the store.
- */
+ * A FORGET command must remove the channel's user rows too, so it lists their users. The index of users is sorted by
+ * user, so finding the users of a channel means reading the whole index. One query therefore handles many channels at
+ * once. */
 #include "msg/query/view.h"
 
 /* A plan examines a quarter of the slot's channels, within these limits. */
 enum { PLAN_CHANNELS_MIN = 20000, PLAN_CHANNELS_MAX = 40000, PLANS_PER_SLOT = 4 };
 /* The memory for the users of a plan, each of whom takes USER_BYTES besides the name. The others are left to the job's
- * next sweep. */
+ * next scan. */
 enum { PLAN_USERS_MAX_BYTES = 6 << 20, USER_BYTES = 32 };
 
 /* A selected channel without messages: a candidate for a FORGET command. */
@@ -180,8 +169,8 @@ static enum err collect_users_of_candidates(struct forget_planner *planner, stru
          * job must find the channel again later.
          *
          * A job that selects a user, say Alice, finds the channel through Alice's user row. Her row must therefore be
-         * removed last. So keep her apart in selected_user, and leave one place in the list free. make_commands adds
-         * her once all remaining users fit into one command. */
+         * removed last. So keep her apart in selected_user, and leave room for one more user in the list. make_commands
+         * adds her once all remaining users fit into one command. */
         if (candidate->selected_user.len == 0 && selection_has_user(planner->query->selection.from_uid, from_uid)) {
             candidate->selected_user = arena_copy(planner->arena, from_uid);
         } else if (!candidate->is_held && candidate->users_count < FORGET_USERS_MAX - 1 &&
@@ -227,8 +216,8 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
     }
 }
 
-/* Begins a plan: chooses how many channels it examines, and reads the slot's legal holds and applied index (how far its
- * log is applied). Each FORGET command will carry that index, so that it can detect later changes of its channel. */
+/* Begins a plan: chooses how many channels it examines, and reads the slot's legal holds and applied index. Each FORGET
+ * command will carry that index, so that it can detect later changes of its channel. */
 static enum err prepare_planner(struct forget_planner *planner, struct why *why)
 {
     struct view *view = &planner->view;

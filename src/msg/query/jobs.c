@@ -1,24 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Answers queries about the delete jobs and the blocked users of a slot. Also finds the deletes that are not yet known
+/* Answers queries about the delete jobs and the blocked users of a slot. Also finds the deletes that are not yet known
  * to be complete on all nodes. A slot can keep hundreds of thousands of jobs, so every query uses an index
  * (store/jobs.h), or reads a limited number of jobs.
  *
- * Terms:
- * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
- * - A job deletes the messages that match a selection, in many channels, by a series of ordinary deletes. A job that
- *   has ended is cancelled or finished: done, or stopped by a legal hold. It can also block a user, whose new messages
- *   are then refused. Its changed_index is the log index of the last write of its row.
- * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
- *   been removed.
- * - To purge is to remove the bytes of deleted messages from a node's files. An erasure is a delete or job that must be
- *   purged at once. A purge has one of two scopes: the erasures, or all deletes.
- * - An entry is proven when the slot has recorded that all nodes have applied or purged it (struct msg_proven). A proof
- *   is a row with the time at which a purge was recorded.
- * - A consumer is a named reader of the change feed. It confirms the log index up to which it has processed a slot.
- * - A job is settled when it is purged on all nodes, and confirmed by all consumers that can have its messages.
- * - The place of a job is its sort key in a list. Lists descend.
- */
+ * A job is *settled* when it is purged on all nodes, and confirmed by all consumers that can have its messages. */
 #include <stdlib.h>
 
 #include "msg/apply/jobs.h"
@@ -238,9 +223,8 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
 
-        /* An ended job is normally removed when floor.requested, the floor for deletes that clients have requested,
-         * passes its end. A job that still exists then is "old": it stays because it blocks a user, or waits for a
-         * legal hold to be lifted. */
+        /* An ended job is normally removed when floor.requested passes its end. A job that still exists then is "old":
+         * it stays because it blocks a user, or waits for a legal hold to be lifted. */
         item.is_old = row->ended_index <= listing->floor.requested;
 
         /* is_confirmed needs the job's channel, to tell which consumers the job concerns. */
@@ -352,7 +336,7 @@ static bool end_page_if_full(struct job_page_search *listing)
     return listing->ret->more;
 }
 
-/* Adds a job to the page if it belongs to the list. In any case, the next page continues below its place. */
+/* Adds a job to the page if it belongs to the list. In any case, the next page continues below its sort key. */
 static void add_job_if_listed(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
 {
     listing->examined_count++;
@@ -363,7 +347,7 @@ static void add_job_if_listed(struct job_page_search *listing, struct row_delete
     }
 }
 
-/* Fills a page of the list of all jobs, newest first (MSG_JOBS_NEWEST). The place of a job in this list has only a
+/* Fills a page of the list of all jobs, newest first (MSG_JOBS_NEWEST). The sort key of a job in this list has only a
  * `major` part: the log index at which the job began. query->below is where the previous page has ended. */
 static enum err list_newest(struct job_page_search *listing)
 {
@@ -380,7 +364,7 @@ static enum err list_newest(struct job_page_search *listing)
 }
 
 /* A store_job_visitor: adds a job of an index to the candidates for the page, unless an earlier page has covered its
- * place. */
+ * sort key. */
 static bool add_candidate(void *arg, const struct job_entry *entry)
 {
     struct job_page_search *listing = arg;
@@ -455,7 +439,7 @@ static enum err find_candidates(struct job_page_search *listing)
     return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_settled_erasure, listing);
 }
 
-/* The qsort comparator of struct page_candidate: sorts by place, in descending order. */
+/* The qsort comparator of struct page_candidate: the highest sort key comes first. */
 static int compare_highest_first(const void *a, const void *b)
 {
     const struct page_candidate *one = a, *other = b;
@@ -519,7 +503,7 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
 
 /* Answers MSG_JOBS_AWAITED with the newest and the oldest awaited job (the same job twice if there is only one).
  *
- * A job is *awaited* while a client may still want its result: the job runs, or its purge is not proven yet, or was
+ * A job is awaited while a client may still want its result: the job runs, or its purge is not proven yet, or was
  * proven only recently. Such a job must not be removed. Two jobs are enough as an answer, because the caller
  * (job_poll.c) keeps every job that began between them. */
 static enum err list_awaited(struct job_page_search *listing)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Reads a page of a channel's messages.
+/* Reads a page of a channel's messages.
  *
  * A page covers a window of seqs in one direction. Each seq either has a message row or is inside a deleted range,
  * which the page lists in `deleted`. Any other seq is ERR_CORRUPT, so a page never omits a message silently. With
@@ -12,19 +11,7 @@
  *
  * RocksDB reads its in-memory rows much faster forwards than backwards. A descending page therefore first finds its
  * lowest seq by reading only the deleted ranges, and then reads the messages in ascending order. It reads them one
- * by one in descending order only if max_bytes ends the page earlier.
- *
- * Terms:
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
- *   ranges.
- * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
- *   the time and totals at the last seq. A visible message is one that is not deleted.
- * - The pager is the state of the walk over the seqs of one page. Its window is the seqs from `from` to `to`, and `at`
- *   is the next seq to examine. The page direction is the order of that walk.
- * - A message is damaged if its row cannot be read.
- */
+ * by one in descending order only if max_bytes ends the page earlier. */
 #include <string.h>
 
 #include "msg/query/view.h"

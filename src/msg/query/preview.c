@@ -1,21 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Turns a delete request (given ranges, all but the newest N, or those before a time) into ranges of
+/* Turns a delete request (given ranges, all but the newest N, or those before a time) into ranges of
  * seqs, and counts the messages in them. Changes nothing. The leader proposes these ranges rather than the request,
  * so all replicas delete the same seqs. This file reads only the rows of deleted ranges. A delete by time also reads
- * a few messages, to find the last one before that time.
- *
- * Terms:
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
- *   the time and totals at the last seq. A visible message is one that is not deleted.
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - A legal hold forbids all deletes in the channels that it covers.
- * - The demand of a request is all that it asks to remove, including messages that are already gone (struct
- *   delete_demand). It is recorded so that undoing an earlier delete does not bring those messages back.
- * - To erase is to delete messages and to remove their bytes from the files of all nodes at once.
- * - A forgotten channel was removed together with its name. Its seal records the demands that have arrived since.
- */
+ * a few messages, to find the last one before that time. */
 #include "msg/query/view.h"
 #include "store/forgotten.h"
 
@@ -232,9 +219,8 @@ static struct delete_demand demand_of_keep_or_before(const struct view *view, co
 /* Completes the preview of a request "keep the newest N" or "delete before a time". On entry, preview->ranges has the
  * range of visible messages that the request selects now, if any. The two cases below replace that range.
  *
- * Also sets *ret to the demand: all that the request asks to remove, even if it is already gone. For example, a channel
- * has the seqs 1-10, and 1-4 are deleted. "Keep the newest 2" deletes only 5-8. Its demand covers 1-4 too, so that they
- * stay deleted if the earlier delete is undone. */
+ * Also sets *ret to the demand. For example, a channel has the seqs 1-10, and 1-4 are deleted. "Keep the newest 2"
+ * deletes only 5-8. Its demand covers 1-4 too, so that they stay deleted if the earlier delete is undone. */
 static enum err find_demand_and_final_ranges(struct preview *preview, const struct msg_delete_request *request,
                                              struct delete_demand *ret, struct why *why)
 {
@@ -295,8 +281,7 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     ret->end_seq = preview->ranges[preview->count - 1].end;
     ret->deleted_count = seqs_count - ret->already_deleted;
 
-    /* A restore from a backup can skip seqs, so that none is used twice. They are stored as deleted ranges. They never
-     * had messages, so do not report them as already deleted. */
+    /* Skipped seqs are stored as deleted ranges. They never had messages, so do not report them as already deleted. */
     for (uint32_t i = 0; i < preview->count; i++)
         ret->already_deleted -= skipped_in(preview->view->row.skipped, preview->ranges[i]);
     return err;

@@ -1,14 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The entry point for queries of stored messages, channels and deletes: msg_ask passes a struct msg_query to the
+/* The entry point for queries of stored messages, channels and deletes: msg_ask passes a struct msg_query to the
  * function for its kind. This file also has msg_visit_changed, which tells other modules which channels have changed
- * recently (msg/recent.h).
- *
- * Terms:
- * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
- * - A query describes what to read from the rows of a slot. Its answer includes the applied index, the last log entry
- *   that it reflects, if its kind reports one.
- */
+ * recently (msg/recent.h). */
 #include "msg/apply/state.h"
 #include "msg/jobs.h"
 
@@ -75,8 +68,7 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
         ret->applied_index = ret->deletes.applied_index;
         return err;
     case MSG_QUERY_DELETE:
-        /* The answer has the delete's record and its proof, which says whether all nodes have applied the delete and
-         * purged it from their files. */
+        /* The answer has the delete's record and its proof. */
         err = msg_get_delete(msg, query->slot, /* log_index */ query->number, arena, &ret->record, why);
         if (err != OK)
             return err;

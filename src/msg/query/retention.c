@@ -1,30 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The retention check of a channel: finds the messages that must be deleted now because of the channel's limits or
+/* The retention check of a channel: finds the messages that must be deleted now because of the channel's limits or
  * their own ttls, and the time of the next check. A check reads only a few rows: counts and bytes come from running
  * totals, ages from a binary search, and ttls from the ttl index. The dry runs of a rule and of lifting a hold make the
  * same plan, and count its messages.
  *
- * Terms:
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - The limits of a channel (max_age, max_messages, max_bytes, max_idle) say which of its oldest messages must go. They
- *   come from its own settings, and from rules, which set limits for many channels.
- * - A channel is idle while it gets no new message. A restore from a backup may have lost its newest messages, so the
- *   idle time begins no earlier than the last restore (restored_ms).
- * - A ttl is the time to live of one message. The ttl index has a row for each such message, by channel and time of
- *   expiry. A delete leaves these rows, so a check "drops" the stale ones with a command of its own.
- * - A channel is due when it needs its next check. A message expires a short grace period before it is due, so that one
- *   delete can cover many messages.
- * - A plan is the delete that the limits of one channel require now. This file changes nothing: the leader proposes the
- *   commands that it returns.
- * - A legal hold forbids all deletes in the channels that it covers. To lift it is to remove it. A dry run counts what
- *   would be deleted.
- * - The running totals in a message row are the payload bytes and the sum of the hashes of all messages of the channel
- *   up to that one, as they were first stored. Later edits differ from them by their "excess".
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
- *   the time and totals at the last seq. A visible message is one that is not deleted.
- */
+ * A message expires a short *grace period* before its channel is due, so that one delete can cover many messages. A
+ * delete leaves the rows of the ttl index behind, so a check drops the stale ones with a command of its own. */
 #include "msg/retention.h"
 
 #include <stdlib.h>
@@ -153,7 +134,7 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
 }
 
 /* Finds by binary search the lowest seq in [from, to] such that the messages in [from, seq] have at least `bytes`
- * payload bytes. [from, to] must be a "run": none of its messages is deleted or edited, so the running totals give
+ * payload bytes. [from, to] must be a *run*: none of its messages is deleted or edited, so the running totals give
  * their sizes. total_before is the running total of bytes just before `from`. */
 static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint64_t total_before, uint64_t bytes,
                             uint64_t *ret_seq, struct why *why)
@@ -175,7 +156,7 @@ static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint6
     return OK;
 }
 
-/* Iterates over the "breaks" of a channel in seq order: its deleted ranges and its edited messages. The running totals
+/* Iterates over the *breaks* of a channel in seq order: its deleted ranges and its edited messages. The running totals
  * count each message as it was first stored, so at these seqs they do not give the current size. */
 struct breaks {
     struct store_iter *deleted_ranges, *edits; /* owned */
@@ -194,10 +175,7 @@ static bool deleted_range_is_next(const struct breaks *breaks)
     return !breaks->has_edit || store_iter_number(breaks->deleted_ranges) < store_iter_number(breaks->edits);
 }
 
-/* The running totals count each message as it was first stored. So a caller that adds up current sizes must treat each
- * deleted range and each edited message separately. These places are called breaks.
- *
- * Advances to the channel's next break, and describes it in *breaks: its seqs, its current size, and the running totals
+/* Advances to the channel's next break, and describes it in *breaks: its seqs, its current size, and the running totals
  * before it and at its end. Returns ERR_NOT_FOUND if there are no more breaks. */
 static enum err next_break(struct view *view, struct breaks *breaks)
 {
@@ -223,8 +201,7 @@ static enum err next_break(struct view *view, struct breaks *breaks)
     breaks->bytes = row.body.payload.len;
     breaks->total_at_end = row.totals.bytes;
 
-    /* The running totals count the message with the size that it had before any edit. The excess is its current size
-     * minus that original size. */
+    /* The running totals count the message with the size that it had before any edit. */
     uint64_t original_bytes = breaks->bytes - row.edit.excess.bytes;
     breaks->total_before = breaks->total_at_end - original_bytes;
     breaks->edits_count++;
@@ -240,9 +217,7 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
 {
     enum { EDITS_MAX = 2000 };
 
-    /* A "run" is consecutive messages that are neither deleted nor edited. Its size is the difference of the running
-     * totals at its ends. Runs are separated by "breaks": deleted ranges and edited messages. The totals still count
-     * the original sizes of those messages, so each break is measured separately.
+    /* The size of a run is the difference of the running totals at its ends. Each break is measured separately.
      *
      * The loop passes one run and one break at a time, and subtracts their sizes from bytes_to_free. It stops at a run
      * that is large enough, or at the run after the last break. find_in_run then searches that run. */
@@ -418,8 +393,6 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
 {
     struct view *view = &checker->view;
 
-    /* Imported messages have old timestamps, so a channel can look idle in the middle of an import. protects_imports
-     * makes max_idle spare such a channel for a while. */
     struct limits_plan plan = {.view = view,
                                .now_ms = checker->query->now_ms,
                                .limits = limits,
@@ -920,8 +893,8 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
 }
 
 /* Counts the messages that would be deleted if the legal hold named query->hold_to_lift were removed. One query counts
- * only a part of the slot. It returns the position where it stopped in ret->next (a channel) and ret->ttl_place (a
- * place in that channel's ttl rows). The next query passes these as query->after and query->ttl_place. */
+ * only a part of the slot. It returns the position where it stopped in ret->next (a channel) and ret->ttl_place (a sort
+ * key in that channel's ttl rows). The next query passes these as query->after and query->ttl_place. */
 static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                              struct msg_rules *ret, struct why *why)
 {

@@ -1,22 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Searches the channels of a slot for the messages that match a selection (base/selection.h), such as "all that Alice
+/* Searches the channels of a slot for the messages that match a selection (base/selection.h), such as "all that Alice
  * wrote before May".
  *
  * If the selection names users, the index of users gives their channels, and each channel is read from the first
  * message of these users on. Otherwise all channels that match are read. Log indexes and timestamps ascend with the
- * seqs, so the search in a channel ends at the first message that reaches below_index or before_ms.
- *
- * Terms:
- * - A selection is the conditions by which a delete job or a query chooses messages in many channels: users, channels
- *   and a time.
- * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
- * - A seq is the number of a message in its channel: 1, 2, 3, ...
- * - A user row says that a user has written in a channel. These rows form the index of users.
- * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
- * - A legal hold forbids all deletes in the channels that it covers.
- * - A query does a limited amount of work. If its answer has `more`, the next query continues at `next` and next_seq.
- */
+ * seqs, so the search in a channel ends at the first message that reaches below_index or before_ms. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -164,7 +152,7 @@ static enum err open_deleted_ranges(const struct selected_search *walk, struct c
 }
 
 /* Reads the messages of the channel `name` from seq on, and adds the selected ones to the answer. If the answer is
- * full before their end, sets `more` and the place at which to continue. */
+ * full before their end, sets `more` and the point at which to continue. */
 static enum err walk_messages(struct selected_search *walk, struct channel name, uint64_t seq)
 {
     struct msg_selected *ret = walk->ret;
@@ -235,7 +223,7 @@ static enum err count_if_held_and_empty(struct selected_search *walk, struct cha
 }
 
 /* If the selection includes the channel, adds its selected messages from first_seq on to the answer, or with
- * lists_channels_only just its name. If the query has then reached a limit, sets `more` and the place at which to
+ * lists_channels_only just its name. If the query has then reached a limit, sets `more` and the point at which to
  * continue. */
 static enum err visit_channel(struct selected_search *walk, struct channel channel, uint64_t first_seq)
 {
@@ -395,7 +383,7 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     return err;
 }
 
-/* Runs the search, from the place at which the previous answer has ended. */
+/* Runs the search, from the point at which the previous answer has ended. */
 static enum err walk_channels(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Finds the users who have no message left in a channel, so that the store can forget that they ever wrote there. The
- * store keeps that fact in a "user row". This file builds the DROP_SENDERS commands that remove such rows
- * (msg/sweep.h). sweep_window.c loads the user rows, and each channel passes three stages:
+/* The sweep (msg/sweep.h): builds the DROP_SENDERS commands for the users who have no message left in a channel.
+ * sweep_window.c loads the user rows, and each channel passes three stages:
  *
  * 1. Choose the candidates: the rows that a command could mark or remove. Most rows are settled without reading any
  *    other message than the user's first one.
@@ -10,20 +8,7 @@
  * 3. Put the remaining candidates into commands. Before each command, read any messages that have arrived meanwhile.
  *
  * Every step has its own snapshot. That is enough, because a deleted message never returns, and a new one gets a higher
- * seq than all earlier ones, even if the channel was forgotten in between.
- *
- * Terms:
- * - A sweep finds the users who have no message left in a channel, in all channels of a slot (a shard of the channels).
- *   It runs in steps, each of which does a limited amount of work.
- * - A user row says that a user has written in a channel, and at which seq (message number) first. A DROP_SENDERS
- *   command first marks such a row as idle. A later one removes it, once no node has the user's deleted messages
- *   in its files, and the records of these deletes have expired.
- * - The window is the part of the user rows that is in memory, sorted by channel.
- * - A candidate is "unseen" while no message of that user was found.
- * - A channel is "left out" if the sweep must not or need not change any of its user rows.
- * - A legal hold forbids all deletes in the channels that it covers.
- * - A view (view.h) is the state of one channel in one snapshot of the store.
- */
+ * seq than all earlier ones, even if the channel was forgotten in between. */
 #include "msg/sweep.h"
 
 #include <stdlib.h>
@@ -109,8 +94,6 @@ static enum err check_candidate(struct step *step, const struct window_row *send
     const struct row_user_channel *user_row = &sender->row;
     *ret_is_candidate = false;
 
-    /* The purpose of removing a user row is to hide that the user has written in the channel. If the channel's id
-     * contains the user's name, as in "dm-ann-bob", that hides nothing. So the row stays. */
     if (sender_is_in_id(sender->channel, sender->from_uid))
         return OK;
 
@@ -119,14 +102,14 @@ static enum err check_candidate(struct step *step, const struct window_row *send
         return OK;
     }
 
-    /* What remains is to find out whether the user's first message is deleted. The channel's metadata (view->row) often
-     * tells that without a read. All messages from seq 1 to first_deleted_end are deleted. */
+    /* What remains is to find out whether the user's first message is deleted. The channel row often tells that without
+     * a read. All messages from seq 1 to first_deleted_end are deleted. */
     if (user_row->first_seq <= view->row.first_deleted_end) {
         *ret_is_candidate = true;
         return OK;
     }
-    /* view->row.last_seq was the channel's last seq when the metadata was written, and every delete writes it. So a
-     * message with a higher seq has arrived after the last delete, and still exists. */
+    /* view->row.last_seq was the channel's last seq when the row was written, and every delete writes it. So a message
+     * with a higher seq has arrived after the last delete, and still exists. */
     if (user_row->first_seq > view->row.last_seq)
         return OK;
 

@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Returns the rows of the index of users grouped by channel, without holding the whole index in memory.
+/* Returns the rows of the index of users grouped by channel, without holding the whole index in memory.
  *
- * The index has a row for each channel in which a user has written, and is sorted by user. But sweep.c, which finds the
- * users who have no message left, needs the rows channel by channel.
+ * The index is sorted by user, but the sweep needs the rows channel by channel.
  *
- * So the whole index is read several times. Each read (a "pass") keeps only a limited number of rows (a "window"). Rows
+ * So the whole index is read several times. Each read (a *pass*) keeps only a limited number of rows (a *window*). Rows
  * are compared by channel, and then by user. With room for 1000 rows, the first pass keeps the lowest 1000 rows, the
  * second pass the next 1000, and so on.
  *
  * The window is a heap with the highest row on top. That row is dropped when the window is full and a lower row is
- * found. After the pass, the heap returns the rows in descending order.
- */
+ * found. After the pass, the heap returns the rows in descending order. */
 #include "msg/query/sweep_window.h"
 
 #include <stdlib.h>
@@ -56,7 +53,7 @@ static bool sorts_before(const struct window_row *a, const struct window_row *b)
 
 /* ---- the heap --------------------------------------------------------------------------------- */
 
-/* Inserts a row into the heap, which takes ownership of it. The parent of the item at i is at (i - 1) / 2. */
+/* Inserts a row into the heap, which takes ownership of it. */
 static void heap_push(struct sweep_window *window, struct window_row *row)
 {
     window->heap = alloc_grow(window->heap, window->count, &window->capacity, sizeof(struct window_row *));

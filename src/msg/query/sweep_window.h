@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: reads the index of users channel by channel, for a sweep (sweep_window.c). That index
- * has a "user row" for each channel in which a user has written. A window is the part of these rows that is in
- * memory. A pass over the whole index fills it.
+/* Private header of src/msg: reads the index of users channel by channel, for a sweep (sweep_window.c).
  * Thread: a window belongs to its caller. */
 #ifndef MSG_QUERY_SWEEP_WINDOW_H
 #define MSG_QUERY_SWEEP_WINDOW_H

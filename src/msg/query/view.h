@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private header of src/msg: struct view, the state of one channel in one snapshot, and the searches that the
- * queries share (channel_snapshot.c). A seq is the number of a message in its channel. A message is "visible" if it
- * is not deleted. The "bounds" of a view are first_seq (the first visible seq; 0: none), last_seq, last_timestamp_ms
- * and totals.
+/* Private header of src/msg: struct view, the state of one channel in one snapshot, and the searches that the queries
+ * share (channel_snapshot.c). A message is *visible* if it is not deleted. The *bounds* of a view are first_seq (the
+ * first visible seq; 0: none), last_seq, last_timestamp_ms and totals.
  * Thread: a view belongs to its caller. */
 #ifndef MSG_QUERY_VIEW_H
 #define MSG_QUERY_VIEW_H
