@@ -100,13 +100,13 @@ struct led_slot {
     uint64_t retry_ms;              /* after an error or a refused command, no step begins before this time */
 };
 
-enum task_kind { TASK_NONE, TASK_LIST_JOBS, TASK_FIND_MESSAGES, TASK_FIND_CHANNELS, TASK_KINDS };
+enum lookup_kind { LOOKUP_NONE, LOOKUP_LIST_JOBS, LOOKUP_FIND_MESSAGES, LOOKUP_FIND_CHANNELS, LOOKUP_KINDS };
 
 /* A *lookup*: the part of a step that reads the store. A background thread owns this struct, except `job`, until
- * task_done. */
-struct task {
+ * lookup_done. */
+struct lookup {
     struct node_background_job background;
-    enum task_kind kind; /* TASK_NONE: no step is running */
+    enum lookup_kind kind; /* LOOKUP_NONE: no step is running */
     slot_id slot;
     raft_term term;
     struct arena arena; /* for the results */
@@ -133,7 +133,7 @@ struct delete_jobs_work {
     bool may_have_work;     /* some slot may have work; if false, the slots are checked again in the next second */
     /* Propose the ENDs that are due. Normally set once a second, so that many ENDs share one write of the log. */
     bool is_end_batch_due;
-    struct task task;
+    struct lookup lookup;
     struct intern_pool users; /* every slot runs the same jobs, so they share the names */
 };
 
@@ -182,8 +182,8 @@ static void plan_free(struct forget_plan **plan)
 /* Takes the job out of its list, and frees it. If a lookup is running for the job, its result will be ignored. */
 static void job_free(struct delete_jobs_work *work, struct running_job *job)
 {
-    if (work->task.job == job)
-        work->task.job = NULL;
+    if (work->lookup.job == job)
+        work->lookup.job = NULL;
     list_remove(&job->link);
     free((void *)job->id.data);
     intern_drop(&work->users, job->users); /* jobs share one copy of the same names */
@@ -274,72 +274,72 @@ static bool propose(struct group *group, struct command *command)
     return true;
 }
 
-/* ---- the lookups: *_run runs on a background thread, and *_done on the loop ---------------------- */
+/* ---- the lookups: *_run runs on a background thread, and *_done on the loop -------------------- */
 
 /* Reads the running jobs of the slot from the store. */
-static enum err list_jobs_run(const struct group *group, struct task *task)
+static enum err list_jobs_run(const struct group *group, struct lookup *lookup)
 {
-    task->listed = (struct msg_delete_jobs){0};
-    const struct msg_jobs_query query = {.slot = task->slot, .list = MSG_JOBS_RUNNING};
-    return msg_list_delete_jobs(group->node->msg, &query, &task->arena, &task->listed, &task->why);
+    lookup->listed = (struct msg_delete_jobs){0};
+    const struct msg_jobs_query query = {.slot = lookup->slot, .list = MSG_JOBS_RUNNING};
+    return msg_list_delete_jobs(group->node->msg, &query, &lookup->arena, &lookup->listed, &lookup->why);
 }
 
 /* Called on the loop when a lookup has read the slot's running jobs from the store. Replaces the jobs in memory by
- * those in task->listed.
+ * those in lookup->listed.
  *
- * A job may have begun while the lookup ran, at a log index above task->applied_at_start. delete_job_changed has
+ * A job may have begun while the lookup ran, at a log index above lookup->applied_at_start. delete_job_changed has
  * already put such a job in memory, so it is neither freed nor added here. */
-static void list_jobs_done(struct group *group, struct task *task)
+static void list_jobs_done(struct group *group, struct lookup *lookup)
 {
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
-    free_jobs_through_index(work, &slot->searching, task->applied_at_start);
-    free_jobs_through_index(work, &slot->clean, task->applied_at_start);
+    free_jobs_through_index(work, &slot->searching, lookup->applied_at_start);
+    free_jobs_through_index(work, &slot->clean, lookup->applied_at_start);
 
     /* The list is ordered oldest first, so the listed jobs go in front of those that have remained. */
     struct list *first_newer = slot->searching.next;
-    for (uint32_t i = 0; i < task->listed.count; i++) {
-        const struct msg_delete_job *row = &task->listed.items[i];
-        if (row->log_index > task->applied_at_start)
+    for (uint32_t i = 0; i < lookup->listed.count; i++) {
+        const struct msg_delete_job *row = &lookup->listed.items[i];
+        if (row->log_index > lookup->applied_at_start)
             continue;
         struct running_job *job = job_new(work, row->job, &row->selection, &row->origin, row->log_index, row->began_ms);
         list_append(first_newer, &job->link);
     }
 }
 
-/* Reads the job into task->stored_job, and copies its selection to task->query. Every step does this first, because
+/* Reads the job into lookup->stored_job, and copies its selection to lookup->query. Every step does this first, because
  * only the store has the whole selection. With wants_totals, also counts what the job has deleted so far.
  *
  * Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
-static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
+static enum err read_job(const struct group *group, struct lookup *lookup, bool wants_totals)
 {
     /* A job is stored under the log index of its BEGIN. The query has that index as its upper bound, because a job
      * deletes only what was written before it began. */
-    raft_index begin_index = task->query.below_index;
-    enum err err = msg_get_running_job(group->node->msg, task->slot, begin_index, wants_totals, &task->arena,
-                                       &task->stored_job, &task->why);
+    raft_index begin_index = lookup->query.below_index;
+    enum err err = msg_get_running_job(group->node->msg, lookup->slot, begin_index, wants_totals, &lookup->arena,
+                                       &lookup->stored_job, &lookup->why);
     if (err != OK)
         return err;
 
-    task->query.selection = task->stored_job.selection;
+    lookup->query.selection = lookup->stored_job.selection;
 
     /* Complete the origin, which the step copies into each of its commands. */
-    task->stored_job.origin.request_id = task->stored_job.job;
-    task->stored_job.origin.erases = task->stored_job.erases;
+    lookup->stored_job.origin.request_id = lookup->stored_job.job;
+    lookup->stored_job.origin.erases = lookup->stored_job.erases;
     return OK;
 }
 
-/* Removes from task->found the channels whose deletes would meet a damaged row, and so would halt the replica. Sets
+/* Removes from lookup->found the channels whose deletes would meet a damaged row, and so would halt the replica. Sets
  * found->has_damage if there are any, which keeps the job from ending without them. */
-static enum err skip_damaged(const struct group *group, struct task *task)
+static enum err skip_damaged(const struct group *group, struct lookup *lookup)
 {
-    struct msg_selected *found = &task->found;
-    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept));
+    struct msg_selected *found = &lookup->found;
+    struct msg_selected_channel *kept = arena_alloc(&lookup->arena, found->channels_count * sizeof(*kept));
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *one = &found->channels[i];
-        enum err err = upkeep_check_delete(group, one->channel, one->ranges, one->ranges_count, &task->why);
+        enum err err = upkeep_check_delete(group, one->channel, one->ranges, one->ranges_count, &lookup->why);
         if (err == OK)
             kept[count++] = *one;
         else if (err == ERR_CORRUPT)
@@ -353,16 +353,16 @@ static enum err skip_damaged(const struct group *group, struct task *task)
     return OK;
 }
 
-/* Removes the channels that are under a legal hold from task->found, and counts their selected messages. */
-static void skip_held(struct task *task)
+/* Removes the channels that are under a legal hold from lookup->found, and counts their selected messages. */
+static void skip_held(struct lookup *lookup)
 {
-    struct msg_selected *found = &task->found;
-    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept));
+    struct msg_selected *found = &lookup->found;
+    struct msg_selected_channel *kept = arena_alloc(&lookup->arena, found->channels_count * sizeof(*kept));
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < found->channels_count; i++)
         if (found->channels[i].is_held)
-            task->held_messages += found->channels[i].count;
+            lookup->held_messages += found->channels[i].count;
         else
             kept[count++] = found->channels[i];
 
@@ -371,37 +371,37 @@ static void skip_held(struct task *task)
 }
 
 /* Finds the next messages of the job that can be deleted now: not those of held channels, or with damaged rows. */
-static enum err find_messages_run(const struct group *group, struct task *task)
+static enum err find_messages_run(const struct group *group, struct lookup *lookup)
 {
-    task->found = (struct msg_selected){0};
-    task->held_messages = 0;
+    lookup->found = (struct msg_selected){0};
+    lookup->held_messages = 0;
 
-    enum err err = read_job(group, task, /* wants_totals */ false);
+    enum err err = read_job(group, lookup, /* wants_totals */ false);
     if (err == OK)
-        err = msg_get_selected(group->node->msg, &task->query, &task->arena, &task->found, &task->why);
+        err = msg_get_selected(group->node->msg, &lookup->query, &lookup->arena, &lookup->found, &lookup->why);
     if (err != OK)
         return err;
 
-    skip_held(task);
-    err = skip_damaged(group, task);
+    skip_held(lookup);
+    err = skip_damaged(group, lookup);
 
     /* If this is the last step of the scan and has found nothing, the job may be finished. Its END will then need the
      * totals of what it has deleted. */
-    if (err == OK && task->found.channels_count == 0 && !task->found.more)
-        err = read_job(group, task, /* wants_totals */ true);
+    if (err == OK && lookup->found.channels_count == 0 && !lookup->found.more)
+        err = read_job(group, lookup, /* wants_totals */ true);
     return err;
 }
 
 /* Proposes a DELETE for each channel that the lookup has found. Stops at the first one that is refused. */
-static void propose_deletes(struct group *group, const struct task *task)
+static void propose_deletes(struct group *group, const struct lookup *lookup)
 {
-    const struct running_job *job = task->job;
-    const struct msg_selected *found = &task->found;
+    const struct running_job *job = lookup->job;
+    const struct msg_selected *found = &lookup->found;
 
     /* If the job erases, its END normally starts the purge. But the END is far off if the job must first forget
      * channels, or wait for the repair of damaged rows. In those cases the scan's last DELETE gets the flag
      * COMMAND_ERASE, which starts a purge too. */
-    bool purges_after_sweep = task->stored_job.erases && (job->wants_forget || job->sweep.has_damage);
+    bool purges_after_sweep = lookup->stored_job.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
         assert(!channel->is_held);
@@ -411,7 +411,7 @@ static void propose_deletes(struct group *group, const struct task *task)
                                   .delete_ = {.channel = channel->channel,
                                               .ranges = channel->ranges,
                                               .ranges_count = channel->ranges_count,
-                                              .origin = task->stored_job.origin}};
+                                              .origin = lookup->stored_job.origin}};
         if (!propose(group, &command))
             break;
     }
@@ -419,23 +419,23 @@ static void propose_deletes(struct group *group, const struct task *task)
 
 /* The second half of a step, on the loop: proposes the deletes for the messages that find_messages_run has found,
  * and advances the scan. If a whole scan has found nothing to delete, the job enters its next state. */
-static void find_messages_done(struct group *group, struct task *task)
+static void find_messages_done(struct group *group, struct lookup *lookup)
 {
-    struct running_job *job = task->job;
-    const struct msg_selected *found = &task->found;
+    struct running_job *job = lookup->job;
+    const struct msg_selected *found = &lookup->found;
     assert(job->state == JOB_DELETING);
-    assert(task->query.below_index == job->begin_index); /* a job deletes only messages from before its BEGIN */
+    assert(lookup->query.below_index == job->begin_index); /* a job deletes only messages from before its BEGIN */
 
     if (found->has_damage)
         damage_found(group->node, group->slot);
     job->sweep.has_damage |= found->has_damage;
 
-    propose_deletes(group, task);
+    propose_deletes(group, lookup);
     job->sweep.has_found |= found->channels_count > 0;
 
     /* Count the messages that this scan has skipped because of a legal hold. The job's END reports the count of the
      * final scan. job->sweep is zeroed when a scan ends, so job->held keeps a copy. */
-    job->sweep.held.messages += task->held_messages;
+    job->sweep.held.messages += lookup->held_messages;
     job->held.messages = job->sweep.held.messages;
 
     /* If the scan ends here and has skipped damaged rows, delay the next scan, to give the repair some time. */
@@ -443,69 +443,69 @@ static void find_messages_done(struct group *group, struct task *task)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
     /* If this step completes a scan that has found neither messages nor damage, the background thread has also read
-     * the job's totals into task->stored_job. Keep them for the END command. */
+     * the job's totals into lookup->stored_job. Keep them for the END command. */
     bool is_all_deleted = advance_sweep(&job->sweep, found->more, found->next, found->next_seq);
     if (is_all_deleted) {
-        job->deletes = task->stored_job.deletes;
-        job->messages = task->stored_job.messages;
-        job->last_delete_index = task->stored_job.last_index;
+        job->deletes = lookup->stored_job.deletes;
+        job->messages = lookup->stored_job.messages;
+        job->last_delete_index = lookup->stored_job.last_index;
         enter_next_state(group, job);
     }
 }
 
 /* Prepares a step of a job that forgets channels. Makes a plan unless the job has one, and takes its next commands for
  * this step. Checks that they need no damaged row, because applying such a command would halt the replica. */
-static enum err find_channels_run(const struct group *group, struct task *task)
+static enum err find_channels_run(const struct group *group, struct lookup *lookup)
 {
-    enum err err = read_job(group, task, /* wants_totals */ false);
+    enum err err = read_job(group, lookup, /* wants_totals */ false);
     if (err != OK)
         return err;
 
-    struct forget_plan *plan = task->plan;
+    struct forget_plan *plan = lookup->plan;
     if (plan == NULL) {
-        const struct msg_forgets_query query = {.slot = task->slot,
-                                                .selection = task->query.selection,
-                                                .below_index = task->query.below_index,
-                                                .after = task->query.next}; /* where the scan has got to */
-        plan = task->plan = alloc_zero(sizeof(*plan));
+        const struct msg_forgets_query query = {.slot = lookup->slot,
+                                                .selection = lookup->query.selection,
+                                                .below_index = lookup->query.below_index,
+                                                .after = lookup->query.next}; /* where the scan has got to */
+        plan = lookup->plan = alloc_zero(sizeof(*plan));
         arena_init(&plan->arena);
-        err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
+        err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &lookup->why);
     }
 
     /* Choose this step's commands: those after the previous step's, or the first ones of a new plan. If planning has
-     * failed, no command is checked, and task_clear later frees the plan. */
+     * failed, no command is checked, and lookup_clear later frees the plan. */
     plan->step_start = plan->step_end;
     plan->step_end = MIN(plan->step_start + NODE_JOB_STEP_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->step_start; err == OK && i < plan->step_end; i++) {
         const struct command command = {.kind = COMMAND_FORGET, .forget = plan->forgets.commands[i]};
-        err = upkeep_check_command(group, &command, &task->why);
+        err = upkeep_check_command(group, &command, &lookup->why);
     }
     return err;
 }
 
-/* Proposes this step's part of the FORGET commands in task->plan, which remove empty channels. Stops at the first
+/* Proposes this step's part of the FORGET commands in lookup->plan, which remove empty channels. Stops at the first
  * command that is refused. */
-static void propose_forgets(struct group *group, const struct task *task)
+static void propose_forgets(struct group *group, const struct lookup *lookup)
 {
-    const struct msg_forgets *forgets = &task->plan->forgets;
+    const struct msg_forgets *forgets = &lookup->plan->forgets;
 
-    for (uint32_t i = task->plan->step_start; i < task->plan->step_end; i++) {
+    for (uint32_t i = lookup->plan->step_start; i < lookup->plan->step_end; i++) {
         /* If the job erases, the last command of the scan gets COMMAND_ERASE, which starts a purge. */
         bool is_last_of_sweep = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
-                                  .flags = task->stored_job.erases && is_last_of_sweep ? COMMAND_ERASE : 0,
+                                  .flags = lookup->stored_job.erases && is_last_of_sweep ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
 
-        command.forget.origin = task->stored_job.origin;
+        command.forget.origin = lookup->stored_job.origin;
 
         /* Once FORGET has removed a channel's name, the name can no longer tell which consumers to wait for. To avoid
          * waiting for all of them, the command saves two hints:
          * - token_prefix: how the name began, such as "eu-" if the operator's access token is limited to "eu-...". It
          *   is left out if it would reveal the whole name.
          * - foreign_consumers: the consumers whose prefixes match none of the job's channels. */
-        if (command_may_keep_prefix(command.forget.channel, task->stored_job.selection.token_prefix))
-            command.forget.token_prefix = task->stored_job.selection.token_prefix;
-        command.forget.foreign_consumers = task->stored_job.selection.foreign_consumers;
+        if (command_may_keep_prefix(command.forget.channel, lookup->stored_job.selection.token_prefix))
+            command.forget.token_prefix = lookup->stored_job.selection.token_prefix;
+        command.forget.foreign_consumers = lookup->stored_job.selection.foreign_consumers;
 
         /* The store replaces the channel's name by a keyed hash (store/forgotten.h). The key is random but must be
          * the same on all replicas, so the leader chooses it. Only the key of a slot's first FORGET is used. */
@@ -519,18 +519,18 @@ static void propose_forgets(struct group *group, const struct task *task)
 /* Proposes the FORGET commands that a background thread (find_channels_run) has prepared for empty channels. Runs on
  * the loop.
  *
- * task->plan lists the commands. A long list takes several steps, and this step proposes the commands before
+ * lookup->plan lists the commands. A long list takes several steps, and this step proposes the commands before
  * plan->step_end. The scan goes on to further channels only when the list is used up. If a whole scan has found
  * nothing to forget, the job enters its next state. */
-static void find_channels_done(struct group *group, struct task *task)
+static void find_channels_done(struct group *group, struct lookup *lookup)
 {
-    struct running_job *job = task->job;
-    const struct msg_forgets *forgets = &task->plan->forgets;
+    struct running_job *job = lookup->job;
+    const struct msg_forgets *forgets = &lookup->plan->forgets;
     assert(job->state == JOB_FORGETTING);
     assert(job->wants_forget);
-    assert(task->plan->step_end <= forgets->count);
+    assert(lookup->plan->step_end <= forgets->count);
 
-    propose_forgets(group, task);
+    propose_forgets(group, lookup);
     job->sweep.has_found |= forgets->count > 0;
 
     /* The job's END command must say whether a legal hold has kept the last scan from forgetting an empty channel.
@@ -540,161 +540,162 @@ static void find_channels_done(struct group *group, struct task *task)
     job->damage_retry_ms = 0; /* the step has met no damaged row */
 
     /* If the plan has commands left, the job takes it over for its next step. */
-    if (task->plan->step_end < forgets->count) {
-        job->plan = task->plan;
-        task->plan = NULL;
+    if (lookup->plan->step_end < forgets->count) {
+        job->plan = lookup->plan;
+        lookup->plan = NULL;
         return;
     }
 
-    /* The plan is used up, and task_clear will free it. The next plan begins after the channel forgets->last. */
+    /* The plan is used up, and lookup_clear will free it. The next plan begins after the channel forgets->last. */
     bool is_all_forgotten = advance_sweep(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0);
     if (is_all_forgotten)
         enter_next_state(group, job);
 }
 
 static const struct {
-    enum err (*run)(const struct group *group, struct task *task);
-    void (*done)(struct group *group, struct task *task); /* only if `run` has succeeded and its result still applies */
-} task_handlers[TASK_KINDS] = {
-    [TASK_LIST_JOBS] = {list_jobs_run, list_jobs_done},
-    [TASK_FIND_MESSAGES] = {find_messages_run, find_messages_done},
-    [TASK_FIND_CHANNELS] = {find_channels_run, find_channels_done},
+    enum err (*run)(const struct group *group, struct lookup *lookup);
+    void (*done)(struct group *group,
+                 struct lookup *lookup); /* only if `run` has succeeded and its result still applies */
+} lookup_handlers[LOOKUP_KINDS] = {
+    [LOOKUP_LIST_JOBS] = {list_jobs_run, list_jobs_done},
+    [LOOKUP_FIND_MESSAGES] = {find_messages_run, find_messages_done},
+    [LOOKUP_FIND_CHANNELS] = {find_channels_run, find_channels_done},
 };
 
 /* Runs the `run` function for the kind of the lookup. Thread: background */
-static void task_run(struct node_background_job *background)
+static void lookup_run(struct node_background_job *background)
 {
-    struct task *task = CONTAINER_OF(background, struct task, background);
-    task->err = task_handlers[task->kind].run(&background->node->groups[task->slot], task);
+    struct lookup *lookup = CONTAINER_OF(background, struct lookup, background);
+    lookup->err = lookup_handlers[lookup->kind].run(&background->node->groups[lookup->slot], lookup);
 }
 
 /* Makes the lookup ready for the next step. Also called if the node stops before the lookup has run. */
-static void task_clear(struct node_background_job *background)
+static void lookup_clear(struct node_background_job *background)
 {
-    struct task *task = CONTAINER_OF(background, struct task, background);
-    task->kind = TASK_NONE;
-    task->job = NULL;
-    plan_free(&task->plan);
-    arena_clear(&task->arena);
+    struct lookup *lookup = CONTAINER_OF(background, struct lookup, background);
+    lookup->kind = LOOKUP_NONE;
+    lookup->job = NULL;
+    plan_free(&lookup->plan);
+    arena_clear(&lookup->arena);
 }
 
 /* What the loop does with a lookup that has run. */
-enum task_outcome {
-    TASK_USABLE,          /* uses its result */
-    TASK_OBSOLETE,        /* ignores it: its job has ended meanwhile */
-    TASK_JOB_GONE,        /* frees its job, which has no running row: it has ended, or its BEGIN was refused */
-    TASK_JOB_DAMAGED,     /* pauses its job, which has met a damaged row; the other jobs of the slot continue */
-    TASK_SLOT_UNREADABLE, /* pauses the slot, whose rows are damaged or incomplete, and then lists its jobs again */
-    TASK_OLD_TERM,        /* lists the jobs again when this node next leads the slot */
-    TASK_FAILED,          /* stops the node */
+enum lookup_outcome {
+    LOOKUP_USABLE,          /* uses its result */
+    LOOKUP_OBSOLETE,        /* ignores it: its job has ended meanwhile */
+    LOOKUP_JOB_GONE,        /* frees its job, which has no running row: it has ended, or its BEGIN was refused */
+    LOOKUP_JOB_DAMAGED,     /* pauses its job, which has met a damaged row; the other jobs of the slot continue */
+    LOOKUP_SLOT_UNREADABLE, /* pauses the slot, whose rows are damaged or incomplete, and then lists its jobs again */
+    LOOKUP_OLD_TERM,        /* lists the jobs again when this node next leads the slot */
+    LOOKUP_FAILED,          /* stops the node */
 };
 
 /* Decides whether the result of a finished background lookup can be used. The lookup may have failed, or the slot may
  * have changed while it ran. There are two kinds of lookups: a listing reads the slot's running jobs from the store,
- * and a search finds the next messages or channels that task->job must remove. */
-static enum task_outcome outcome_of(const struct group *group, const struct task *task)
+ * and a search finds the next messages or channels that lookup->job must remove. */
+static enum lookup_outcome outcome_of(const struct group *group, const struct lookup *lookup)
 {
-    bool is_listing = task->kind == TASK_LIST_JOBS;
+    bool is_listing = lookup->kind == LOOKUP_LIST_JOBS;
 
     /* While the replica is being replaced or removed, the lookup may have read incomplete rows, whatever its error
      * says. */
     if (!replica_is_complete(group))
-        return TASK_SLOT_UNREADABLE;
+        return LOOKUP_SLOT_UNREADABLE;
 
-    if (task->err == ERR_CORRUPT)
+    if (lookup->err == ERR_CORRUPT)
         /* A damaged row delays only the lookup's job. If the lookup has no job, it delays the whole slot. */
-        return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_UNREADABLE;
+        return lookup->job != NULL ? LOOKUP_JOB_DAMAGED : LOOKUP_SLOT_UNREADABLE;
 
     /* A search begins by reading its job from the store. ERR_NOT_FOUND means that the job has ended, which is no
      * failure. */
-    bool is_job_gone = !is_listing && task->err == ERR_NOT_FOUND;
-    if (task->err != OK && !is_job_gone)
-        return TASK_FAILED;
+    bool is_job_gone = !is_listing && lookup->err == ERR_NOT_FOUND;
+    if (lookup->err != OK && !is_job_gone)
+        return LOOKUP_FAILED;
 
-    if (group->role != RAFT_LEADER || group->term != task->term)
-        return TASK_OLD_TERM;
+    if (group->role != RAFT_LEADER || group->term != lookup->term)
+        return LOOKUP_OLD_TERM;
 
-    /* If the job was freed during the search, job_free has cleared task->job. */
-    if (!is_listing && task->job == NULL)
-        return TASK_OBSOLETE;
-    return is_job_gone ? TASK_JOB_GONE : TASK_USABLE;
+    /* If the job was freed during the search, job_free has cleared lookup->job. */
+    if (!is_listing && lookup->job == NULL)
+        return LOOKUP_OBSOLETE;
+    return is_job_gone ? LOOKUP_JOB_GONE : LOOKUP_USABLE;
 }
 
 /* Called on the loop when the background thread has finished a lookup. Uses the lookup's result, unless the lookup has
  * failed, or its job or this node's leadership has ended meanwhile. */
-static void task_done(struct node_background_job *background)
+static void lookup_done(struct node_background_job *background)
 {
-    struct task *task = CONTAINER_OF(background, struct task, background);
+    struct lookup *lookup = CONTAINER_OF(background, struct lookup, background);
     struct node *node = background->node;
-    struct group *group = &node->groups[task->slot];
+    struct group *group = &node->groups[lookup->slot];
     struct led_slot *slot = led_slot_of(group);
 
-    if (task->err == ERR_CORRUPT)
+    if (lookup->err == ERR_CORRUPT)
         damage_found(node, group->slot);
 
-    switch (outcome_of(group, task)) {
-    case TASK_USABLE:
-        task_handlers[task->kind].done(group, task);
+    switch (outcome_of(group, lookup)) {
+    case LOOKUP_USABLE:
+        lookup_handlers[lookup->kind].done(group, lookup);
         break;
-    case TASK_OBSOLETE:
+    case LOOKUP_OBSOLETE:
         break;
-    case TASK_JOB_GONE:
-        job_free(node->delete_jobs, task->job);
+    case LOOKUP_JOB_GONE:
+        job_free(node->delete_jobs, lookup->job);
         break;
-    case TASK_JOB_DAMAGED:
-        task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS;
+    case LOOKUP_JOB_DAMAGED:
+        lookup->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS;
         break;
-    case TASK_SLOT_UNREADABLE:
+    case LOOKUP_SLOT_UNREADABLE:
         slot->retry_ms = node->now_ms + NODE_SECOND_MS;
         slot->are_jobs_stale = true;
         break;
-    case TASK_OLD_TERM:
+    case LOOKUP_OLD_TERM:
         slot->are_jobs_stale = true;
         break;
-    case TASK_FAILED:
-        node_fail(node, task->err, task->why.text);
+    case LOOKUP_FAILED:
+        node_fail(node, lookup->err, lookup->why.text);
         break;
     }
 
     node->delete_jobs->may_have_work = true; /* the next turn may start another lookup */
-    task_clear(background);
+    lookup_clear(background);
 }
 
-/* Hands the lookup to a background thread, which calls task_run. Notes the term and the applied index, so that the
+/* Hands the lookup to a background thread, which calls lookup_run. Notes the term and the applied index, so that the
  * loop can tell afterwards what has changed meanwhile. */
-static void start_task(struct group *group, struct task *task, enum task_kind kind)
+static void start_lookup(struct group *group, struct lookup *lookup, enum lookup_kind kind)
 {
-    assert(task->kind == TASK_NONE); /* one step at a time */
-    task->kind = kind;
-    task->slot = group->slot;
-    task->term = group->term;
-    task->applied_at_start = group->applied;
-    background_submit(group->node, &task->background);
+    assert(lookup->kind == LOOKUP_NONE); /* one step at a time */
+    lookup->kind = kind;
+    lookup->slot = group->slot;
+    lookup->term = group->term;
+    lookup->applied_at_start = group->applied;
+    background_submit(group->node, &lookup->background);
 }
 
 /* Begins a step of the job: starts the background lookup that finds its next messages or channels, from where the
  * scan has got to. The job covers only what was written before its BEGIN, at job->begin_index. */
-static void start_step(struct group *group, struct task *task, struct running_job *job)
+static void start_step(struct group *group, struct lookup *lookup, struct running_job *job)
 {
     assert(group->applied >= led_slot_of(group)->last_proposed_index); /* else it would find the same messages again */
-    assert(task->plan == NULL);
+    assert(lookup->plan == NULL);
     /* Copy the channel id, because the job can be freed while the lookup runs. */
-    struct channel next = {job->sweep.next_channel.type, arena_copy(&task->arena, job->sweep.next_channel.id)};
-    task->query = (struct msg_selection_query){.slot = group->slot,
-                                               .wants = MSG_SELECTED_RANGES,
-                                               .skips_damaged = true,
-                                               .rows_max = NODE_JOB_STEP_ROWS, /* to read */
-                                               .limit = NODE_JOB_STEP_DELETES, /* messages to return */
-                                               .below_index = job->begin_index,
-                                               .next = next,
-                                               .next_seq = job->sweep.next_seq};
+    struct channel next = {job->sweep.next_channel.type, arena_copy(&lookup->arena, job->sweep.next_channel.id)};
+    lookup->query = (struct msg_selection_query){.slot = group->slot,
+                                                 .wants = MSG_SELECTED_RANGES,
+                                                 .skips_damaged = true,
+                                                 .rows_max = NODE_JOB_STEP_ROWS, /* to read */
+                                                 .limit = NODE_JOB_STEP_DELETES, /* messages to return */
+                                                 .below_index = job->begin_index,
+                                                 .next = next,
+                                                 .next_seq = job->sweep.next_seq};
 
     /* job->plan has the FORGET commands that an earlier step has found but not yet proposed, or is NULL. The lookup
      * owns the plan while it runs. */
-    task->job = job;
-    task->plan = job->plan;
+    lookup->job = job;
+    lookup->plan = job->plan;
     job->plan = NULL;
-    start_task(group, task, job->state == JOB_DELETING ? TASK_FIND_MESSAGES : TASK_FIND_CHANNELS);
+    start_lookup(group, lookup, job->state == JOB_DELETING ? LOOKUP_FIND_MESSAGES : LOOKUP_FIND_CHANNELS);
 }
 
 /* ---- ending jobs ------------------------------------------------------------------------------- */
@@ -761,11 +762,11 @@ static enum err propose_end(struct group *group, const struct running_job *job)
 
 /* Proposes the END of the slot's jobs that have nothing left to do. Many ENDs at once would delay the clients' writes,
  * so each slot may have only an equal share of ENDS_MAX in flight. */
-static void end_clean_jobs(struct group *group, const struct task *task)
+static void end_clean_jobs(struct group *group, const struct lookup *lookup)
 {
     struct led_slot *slot = led_slot_of(group);
     uint32_t ending_count = 0, ending_max = MAX(ENDS_MAX / group->node->groups_count, 1);
-    bool is_listing = task->kind == TASK_LIST_JOBS && task->slot == group->slot;
+    bool is_listing = lookup->kind == LOOKUP_LIST_JOBS && lookup->slot == group->slot;
     slot->has_deferred_ends = false;
 
     /* If the slot's jobs must be read from the store again, or are being read now, the jobs in memory may be out of
@@ -820,7 +821,7 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
  *
  * The node runs only one lookup at a time, so the caller tries the slots in turn. Returns true if the caller must stop
  * at this slot, because the slot has started a lookup or is briefly waiting to start one. */
-static bool start_next_task(struct group *group, struct task *task)
+static bool start_next_lookup(struct group *group, struct lookup *lookup)
 {
     struct led_slot *slot = led_slot_of(group);
     uint64_t now_ms = group->node->now_ms;
@@ -834,11 +835,11 @@ static bool start_next_task(struct group *group, struct task *task)
         return false;
 
     if (must_list_jobs(group)) {
-        /* Mark the jobs as listed in advance. If the lookup fails, task_done sets are_jobs_stale again. */
+        /* Mark the jobs as listed in advance. If the lookup fails, lookup_done sets are_jobs_stale again. */
         slot->listed_term = group->term;
         slot->are_jobs_stale = false;
         slot->last_proposed_index = 0; /* the jobs begin again, and wait for no earlier step */
-        start_task(group, task, TASK_LIST_JOBS);
+        start_lookup(group, lookup, LOOKUP_LIST_JOBS);
         return true;
     }
 
@@ -852,7 +853,7 @@ static bool start_next_task(struct group *group, struct task *task)
     if (job == NULL)
         return false;
     slot->last_operator_hash = job->operator_hash;
-    start_step(group, task, job);
+    start_step(group, lookup, job);
     return true;
 }
 
@@ -861,7 +862,7 @@ static bool start_next_task(struct group *group, struct task *task)
 static bool serve_next_slot(struct node *node, struct delete_jobs_work *work)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        if (start_next_task(&node->groups[work->next_slot], &work->task))
+        if (start_next_lookup(&node->groups[work->next_slot], &work->lookup))
             return true;
         work->next_slot = (work->next_slot + 1) % node->groups_count;
     }
@@ -872,7 +873,7 @@ void delete_jobs_turn(struct node *node)
 {
     struct delete_jobs_work *work = node->delete_jobs;
 
-    if (!work->may_have_work || work->task.kind != TASK_NONE || node->has_begun_drain || node->is_failed)
+    if (!work->may_have_work || work->lookup.kind != LOOKUP_NONE || node->has_begun_drain || node->is_failed)
         return;
 
     work->may_have_work = serve_next_slot(node, work);
@@ -881,7 +882,7 @@ void delete_jobs_turn(struct node *node)
      * second (is_end_batch_due), or as soon as no slot has other work. */
     if (work->is_end_batch_due || !work->may_have_work)
         for (uint32_t i = 0; i < node->groups_count; i++)
-            end_clean_jobs(&node->groups[i], &work->task);
+            end_clean_jobs(&node->groups[i], &work->lookup);
     work->is_end_batch_due = false;
 }
 
@@ -986,12 +987,12 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
         list_init(&work->slots[i].clean);
     }
 
-    arena_init(&work->task.arena);
+    arena_init(&work->lookup.arena);
 
     /* Delete jobs share the lane of catch-up. `.forget` has nothing to do with forgetting channels: it is called
      * instead of `.done` if the node stops first. */
-    work->task.background = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CATCHUP, .run = task_run, .done = task_done, .forget = task_clear};
+    work->lookup.background = (struct node_background_job){
+        .lane = NODE_BACKGROUND_CATCHUP, .run = lookup_run, .done = lookup_done, .forget = lookup_clear};
     return work;
 }
 
@@ -1002,8 +1003,8 @@ void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots)
         free_jobs_through_index(work, &work->slots[i].clean, /* all */ UINT64_MAX);
     }
 
-    plan_free(&work->task.plan);
-    arena_done(&work->task.arena);
+    plan_free(&work->lookup.plan);
+    arena_done(&work->lookup.arena);
     free(work->slots);
     free(work);
 }
