@@ -225,8 +225,8 @@ static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
 
     /* SINK_BEGIN and SINK_REMOVE add their changes to the write batch that all slots share, so they run in the part
      * that writes it (NODE_DISK_WRITE). The other kinds do not need that batch. */
-    bool uses_job_batch = kind == SINK_BEGIN || kind == SINK_REMOVE;
-    disk_add_task(group->node, uses_job_batch ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
+    bool uses_write_batch = kind == SINK_BEGIN || kind == SINK_REMOVE;
+    disk_add_task(group->node, uses_write_batch ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
     catchup_of(group)->receiver.pending_ops++;
     return op;
 }

@@ -53,7 +53,7 @@ struct session {
 
     bool is_job_running; /* while set, the background thread owns the fields from job to why */
     struct node_background_job job;
-    struct msg_source *source; /* owned */
+    struct msg_source *reader; /* owned */
     struct msg_source_info info;
     struct msg_source_estimate estimate;
     struct buf cursor;      /* where chunk next_chunk begins. The task only reads these two, so the loop may too */
@@ -103,7 +103,7 @@ static void session_free(struct session *session)
     assert(!session->is_job_running);
     session->group->node->catchup->was_session_freed = true; /* sender_run can now start a waiting install */
     list_remove(&session->link);
-    msg_source_close(session->source);
+    msg_source_close(session->reader);
     buf_done(&session->cursor);
     buf_done(&session->next_cursor);
     buf_done(&session->frame);
@@ -273,7 +273,7 @@ static struct session *session_find(struct node *node, slot_id slot, node_id pee
 }
 
 /* Called instead of the task's `done` function if the node stops first. */
-static void session_job_dropped(struct node_background_job *job)
+static void session_task_dropped(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
 
@@ -306,22 +306,22 @@ static void choose_install_kind(struct session *session)
 static void take_snapshot_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
-    assert(session->source == NULL);
+    assert(session->reader == NULL);
     struct msg *msg = job->node->msg;
-    session->err = msg_source_open(msg, session->group->slot, &session->source, &session->why);
+    session->err = msg_source_open(msg, session->group->slot, &session->reader, &session->why);
     if (session->err != OK)
         return;
 
     FAILPOINT("sender.open");
-    msg_source_info(session->source, &session->info);
-    session->err = msg_source_estimate(session->source, session->peer_applied_index, &session->estimate, &session->why);
+    msg_source_info(session->reader, &session->info);
+    session->err = msg_source_estimate(session->reader, session->peer_applied_index, &session->estimate, &session->why);
     if (session->err != OK)
         return;
 
     choose_install_kind(session);
     bool is_delta = session->install.kind == RAFT_DELTA;
     session->install.base = is_delta ? session->peer_applied_index : 0; /* a delta has the changes after it */
-    session->err = msg_source_start(session->source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
+    session->err = msg_source_start(session->reader, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
                                     session->install.base, &session->why);
 }
 
@@ -552,7 +552,7 @@ void sender_start_or_queue(struct group *group, const struct raft_need *need)
 
     session->job.run = take_snapshot_run;
     session->job.done = take_snapshot_done;
-    session->job.forget = session_job_dropped;
+    session->job.forget = session_task_dropped;
     session->is_job_running = true;
     background_submit(node, &session->job);
 }
@@ -575,13 +575,13 @@ enum err sender_order_install(struct group *group, node_id peer, enum node_catch
 static void read_chunk_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
-    assert(session->source != NULL);
+    assert(session->reader != NULL);
     struct chunk_out out;
     FAILPOINT("sender.chunk");
     chunk_out_init(&out, session->group->slot, session->install.session, session->term, session->next_chunk);
     buf_clear(&session->frame);
     buf_clear(&session->next_cursor);
-    session->err = msg_source_next(session->source, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
+    session->err = msg_source_next(session->reader, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
                                    /* max_bytes: the default */ 0, &out, &session->next_cursor, &session->has_read_all,
                                    &session->why);
 
@@ -590,7 +590,7 @@ static void read_chunk_run(struct node_background_job *job)
         chunk_out_end(&out, buf_bytes(&session->next_cursor), &session->frame);
     }
     if (session->err == OK && session->has_read_all)
-        session->err = msg_source_end(session->source, buf_bytes(&session->next_cursor), &session->end, &session->why);
+        session->err = msg_source_end(session->reader, buf_bytes(&session->next_cursor), &session->end, &session->why);
     chunk_out_done(&out);
     if (session->err == OK && FAILPOINT_FAILS("sender.failed"))
         session->err = why_set(&session->why, ERR_DISK_FAILED, "failed by failpoint");

@@ -21,8 +21,8 @@
  *   - If a restore has made one cluster from the other, restored.c decides.
  *
  * A refusal outlasts a restart only if a probe has found the other node, because the operator has chosen that address.
- * Anyone can connect and claim to be such a node. So an inbound connection counts only for CALL_VALID_MS. A real member
- * keeps connecting for as long as it runs.
+ * Anyone can connect and claim to be such a node. So an inbound connection counts only for INBOUND_VALID_MS. A real
+ * member keeps connecting for as long as it runs.
  *
  * A node of an unrelated cluster cannot stop a cluster of several nodes. The exception is its first
  * start: the listed nodes may all have lost their disks, while members that were added later still have data. Those
@@ -43,10 +43,10 @@
 #include "sys/log.h"
 
 enum {
-    STARTUP_WAIT_MS = 3000, /* wait after startup for unknown members, which reconnect every 2 s */
-    YOUNG_MS = 10000,       /* how long unknown members are noticed after a blank start; allows for slow DNS */
-    CALL_VALID_MS = 10000,  /* how long an inbound connection counts; allows for a few failed attempts */
-    ADD_TIMEOUT_MS = 10000, /* time limit of the call that adds a node */
+    STARTUP_WAIT_MS = 3000,   /* wait after startup for unknown members, which reconnect every 2 s */
+    YOUNG_MS = 10000,         /* how long unknown members are noticed after a blank start; allows for slow DNS */
+    INBOUND_VALID_MS = 10000, /* how long an inbound connection counts; allows for a few failed attempts */
+    ADD_TIMEOUT_MS = 10000,   /* time limit of the call that adds a node */
     LOG_EVERY_MS = 30000
 };
 
@@ -299,18 +299,18 @@ void node_called(struct node *node, node_id from, const char *name, const struct
      *
      * So a blank node remembers an unknown node that connects, and then creates no cluster (bootstrap.c). D may also
      * connect just after the new cluster was created. So a node that has started blank remembers such a node during its
-     * first YOUNG_MS too. dispute_if_caller_is_foreign then makes this node refuse writes. */
+     * first YOUNG_MS too. dispute_if_inbound_is_foreign then makes this node refuse writes. */
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     bool is_or_was_just_blank = members_is_blank(node) || has_just_started_blank;
     if (is_or_was_just_blank && !table_knows_name(&membership->table, name)) {
         (void)snprintf(growth->caller_name, sizeof(growth->caller_name), "%s", name);
-        growth->caller_identity = *identity;
+        growth->inbound_identity = *identity;
     }
 
     /* That node has data, which may show that this node has the wrong data directory. */
     handle_node_with_data(node, from, name, identity, /* is_probed */ false);
     if (cluster_identity_is_relative(&membership->identity, identity))
-        restored_called_by_relative(node, name);
+        restored_inbound_relative(node, name);
 }
 
 /* Whether this node was one of several nodes that created the cluster together. */
@@ -325,15 +325,15 @@ static bool began_with_others(const struct node *node)
  * If this node has created its cluster with other blank nodes, and that node belongs to a different one, the blank
  * nodes may be members of that node's cluster that have all lost their disks. So this begins a dispute, unless there is
  * one already. */
-static void dispute_if_caller_is_foreign(struct node *node)
+static void dispute_if_inbound_is_foreign(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
-    bool is_of_other_cluster = !cluster_identity_is_same(&growth->caller_identity, node_identity(node));
+    bool is_of_other_cluster = !cluster_identity_is_same(&growth->inbound_identity, node_identity(node));
     if (began_with_others(node) && is_of_other_cluster && !atomic_load(&node->is_disputed)) {
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
                     "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
                     "a member: bring the data directories back, or see 'lethed restore'",
-                    growth->caller_name, cluster_identity_text(&growth->caller_identity).text);
+                    growth->caller_name, cluster_identity_text(&growth->inbound_identity).text);
         refuse_writes(node);
     }
     growth->caller_name[0] = 0;
@@ -477,8 +477,9 @@ static bool detect_old_directory(struct node *node)
      * - The member has stopped connecting to this node, and no probe has confirmed that it exists.
      * - The cluster has other nodes, which could have added the member. */
     bool is_member = members_find(&node->membership->table, unknown_member->id) != NULL;
-    bool has_stopped_calling = !unknown_member->is_probed && node->now_ms - unknown_member->met_ms >= CALL_VALID_MS;
-    if (is_member || has_stopped_calling || !is_alone(node)) {
+    bool has_stopped_connecting =
+        !unknown_member->is_probed && node->now_ms - unknown_member->met_ms >= INBOUND_VALID_MS;
+    if (is_member || has_stopped_connecting || !is_alone(node)) {
         *unknown_member = (struct unknown_member){0};
         return false;
     }
@@ -533,7 +534,7 @@ static void end_obsolete_dispute(struct node *node)
 {
     /* A dispute that only inbound connections have begun ends when they stop. If a probe has begun it, its alarm is
      * saved on disk, and alarm_end does nothing. */
-    if (node->now_ms - node->membership->growth.other_cluster_met_ms >= CALL_VALID_MS)
+    if (node->now_ms - node->membership->growth.other_cluster_met_ms >= INBOUND_VALID_MS)
         alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
     match_dispute_to_alarm(node);
 
@@ -556,8 +557,8 @@ static void advance_startup_wait(struct node *node)
     if (!growth->has_probed_all)
         awaits_probe = start_round(node);
 
-    bool has_waited_for_calls = node->now_ms - node->membership->started_ms >= STARTUP_WAIT_MS;
-    growth->is_startup_wait_over = (!awaits_probe && has_waited_for_calls) || is_accepted_by_all(node);
+    bool has_waited_for_inbound = node->now_ms - node->membership->started_ms >= STARTUP_WAIT_MS;
+    growth->is_startup_wait_over = (!awaits_probe && has_waited_for_inbound) || is_accepted_by_all(node);
 }
 
 void grow_tick(struct node *node)
@@ -568,7 +569,7 @@ void grow_tick(struct node *node)
     /* The cluster of a node that connected around the first start (growth->caller_name) can be compared only once this
      * node has one too. */
     if (growth->caller_name[0] != 0 && !members_is_blank(node))
-        dispute_if_caller_is_foreign(node);
+        dispute_if_inbound_is_foreign(node);
 
     /* While seems_old_directory is set, rejection_update below makes the node refuse all requests. */
     if (growth->unknown_member.id != 0)

@@ -335,7 +335,7 @@ void node_met_relative(struct node *node, node_id id, const struct cluster_ident
         restored_found_relative(node, &peer->member, identity, standing);
 }
 
-void restored_called_by_relative(struct node *node, const char *name)
+void restored_inbound_relative(struct node *node, const char *name)
 {
     if (node->membership->restored.is_unused)
         exit_for_relative(node, name, /* is_unused_too */ false);

@@ -84,7 +84,7 @@ struct growth {
     bool seems_old_directory; /* slot 0 has applied its log or is halted, and the table lacks unknown_member */
     /* Name of a node that is not in the table, and connected while this node was blank or soon after; "": none. */
     char caller_name[NAME_SIZE];
-    struct cluster_identity caller_identity;
+    struct cluster_identity inbound_identity;
     bool was_blank; /* this node was blank at startup */
 };
 
@@ -292,7 +292,7 @@ void restored_tick(struct node *node);
 void restored_found_relative(struct node *node, const struct node_member *member,
                              const struct cluster_identity *identity, struct cluster_standing standing);
 /* Called when a relative of this cluster connects to this node as to a member. May end the node. */
-void restored_called_by_relative(struct node *node, const char *name);
+void restored_inbound_relative(struct node *node, const char *name);
 
 /* ---- replace.c ------------------------------------------------------------------------------- */
 /* On the leader of slot 0, reverses a replacement whose old member is back, and probes a member that may have lost
