@@ -13,8 +13,8 @@ static struct members_place place_of(const struct node *node, slot_id slot)
     return slot < table->places_count ? table->places[slot] : (struct members_place){0};
 }
 
-/* Whether `row` is the old or the new member of an unfinished replacement under one name, and `place` lists either of
- * the two. Only during such a replacement do several live members have the same name (replace.c). */
+/* Whether `row` is the old or the new member of an unfinished replacement under one name, and the replica set lists
+ * either of the two. Only during such a replacement do several live members have the same name (replace.c). */
 static bool place_lists_replacement(const struct members *table, const struct members_row *row,
                                     const struct members_place *place)
 {

@@ -60,7 +60,8 @@ void members_peer_up(struct node *node, struct peer *peer, bool is_blank);
 /* Called when a handshake has failed. is_by_peer is true if the peer refused this node, and false if this node
  * refused the peer. err is the reason, for example ERR_REMOVED, ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. */
 void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text);
-/* Updates group->holds and group->place. Call it when the slot's Raft configuration or the member table has changed. */
+/* Updates group->holds and the group's replica set. Call it when the slot's Raft configuration or the member table has
+ * changed. */
 void members_config_changed(struct group *group);
 
 /* ---- a replica whose slot has moved to other nodes ------------------------------------------- */

@@ -8,8 +8,8 @@
 #include "wire/members.h"
 
 /* ---- placement.c: which nodes hold which slot ------------------------------------------------ */
-/* Assigns slot_count slots to nodes in table->places, moving as few of the existing replicas as possible. Each slot
- * gets replica_count nodes, or all nodes if there are fewer. Returns false if no node can hold slots. */
+/* Assigns slot_count slots to nodes in the table, moving as few of the existing replicas as possible. Each slot gets
+ * replica_count nodes, or all nodes if there are fewer. Returns false if no node can hold slots. */
 bool placement_plan(struct members *table, uint32_t slot_count);
 /* The members that are down. */
 struct placement_down {
@@ -18,8 +18,8 @@ struct placement_down {
 };
 /* Whether `down` lists the node. */
 bool placement_is_down(const struct placement_down *down, node_id id);
-/* Assigns slot_count slots to nodes in table->places, moving as few replicas as possible. The nodes in `down` are the
- * first to lose a replica, and the last to get one. Returns false if no node can hold slots. */
+/* Assigns slot_count slots to nodes in the table, moving as few replicas as possible. The nodes in `down` are the first
+ * to lose a replica, and the last to get one. Returns false if no node can hold slots. */
 bool placement_plan_around(struct members *table, uint32_t slot_count, const struct placement_down *down);
 /* Gives all slots of node `from` to node `to`, which must have no slots yet. */
 void placement_substitute(struct members *table, node_id from, node_id to);
