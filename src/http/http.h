@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The HTTP API of a node. It owns the listening sockets, the connections and their threads, and
- * turns requests into calls of the node. Thread: main, for all functions here.
- *
- * Terms: A call (struct node_call) is an asynchronous operation that the node carries out for a request. */
+ * turns requests into calls of the node. Thread: main, for all functions here. */
 #ifndef HTTP_H
 #define HTTP_H
 
@@ -51,8 +49,8 @@ void http_stop(struct http *http, uint32_t timeout_ms);
  * Errors: as tokens_load and tls_open */
 MUST_USE enum err http_reload_tokens(struct http *http, struct why *why);
 MUST_USE enum err http_reload_certificate(struct http *http, struct why *why);
-/* Applies the options that are marked RELOAD in config/options.h, which may change without a restart, to new
- * requests. Open connections stay open. The other options are not applied. */
+/* Applies the options that are marked RELOAD in config/options.h to new requests. Open connections stay open. The other
+ * options are not applied. */
 void http_tune(struct http *http, const struct http_options *options);
 /* Sets the reply of GET /v1/admin/config. values is borrowed until http_stop or the next call; the
  * previous values are no longer used. */

@@ -29,12 +29,12 @@
 #define SENDS .operation = STATS_SEND
 #define READS .operation = STATS_READ
 #define DELETES .operation = STATS_DELETE
-/* A route for clients of WuKongIM, another message server. Its errors have the format of that server. */
+/* A route for clients of WuKongIM. Its errors have the format of that server. */
 #define WUKONG .write_problem = wukong_write_problem
 /* Who may use a route: roles, of which one is enough, and ACCESS_ flags (request/access.h). */
 #define SEES_STATE (ROLE_READ | ROLE_ADMIN | ACCESS_NO_CHANNEL)
 #define SEES_SLOT (ROLE_READ | ROLE_ADMIN) /* no limited tokens: its digest and counts cover all channels */
-#define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* limited tokens (access.h) see only their own jobs */
+#define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* limited tokens see only their own jobs */
 #define SEES_CONSUMER (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
 #define SEES_RULE (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
 #define PUBLIC (ACCESS_OPEN | ACCESS_ANY_HOST)

@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets an operator list and clear alarms (/v1/alarms), and writes their metrics. An alarm is a problem that a node
- * reports. That node is the alarm's owner, and the alarm's id begins with the owner's id. The operator can send these
- * requests to any node. The list also shows background work that is overdue.
- *
- * Terms: A report is what a node says about itself, including its alarms and its overdue work (reports.h). A slug is
- * the API's name for a kind of alarm, such as "slow_disk". A request runs as a chain of handlers. Each one replies, or
- * waits for calls (asynchronous operations of the node) and names the next handler. */
+/* Lets an operator list and clear alarms (/v1/alarms), and writes their metrics. The node that reports an alarm is its
+ * owner, and the alarm's id begins with the owner's id. The operator can send these requests to any node. The list also
+ * shows background work that is overdue. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -96,8 +92,7 @@ void alarms_run(struct request *req)
     reports_collect(req, reply_with_alarms, /* arg */ NULL);
 }
 
-/* Parses the alarm id "<node>-<kind>", such as "2-slow_disk". Node ids begin at 1. The router has put this part of the
- * path into req->name. */
+/* Parses the alarm id "<node>-<kind>", such as "2-slow_disk". Node ids begin at 1. */
 static enum err parse_alarm_id(struct request *req, node_id *ret_node, enum node_alarm_kind *ret_kind, struct why *why)
 {
     struct bytes text = req->name;

@@ -4,12 +4,7 @@
  * Before it sends a slot, the node waits until its store has all acknowledged writes of that slot. Otherwise the backup
  * could contain messages whose delete was already acknowledged. Only one slot is open at a time, because an open slot
  * holds a RocksDB snapshot, which keeps deleted rows from being purged. stream_more runs on a worker thread, so reading
- * the rows does not block the HTTP loop.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. A linearizable read is a call to the
- * node that ends when this node's store has all acknowledged writes of the slot. To open a slot is to begin reading
- * its rows from the store. A differential backup has only the changes since a log index. The stream is the reply,
- * which is written piece by piece as the client takes it. */
+ * the rows does not block the HTTP loop. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -136,9 +131,8 @@ static enum stream_next stream_more(struct request *req)
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
-/* Makes the reply a stream. Runs when the wait for the first slot's acknowledged writes (the linearizable read) has
- * ended; no rows have been read yet. Opens that slot before the reply begins, so that an error can still be reported
- * with an HTTP status. */
+/* Makes the reply a stream. Runs when the linearizable read of the first slot has ended; no rows have been read yet.
+ * Opens that slot before the reply begins, so that an error can still be reported with an HTTP status. */
 static void begin_stream(struct request *req)
 {
     struct stream *stream = req->state;
@@ -204,6 +198,6 @@ void backup_run(struct request *req)
 
     stream->head.slot = (uint32_t)slot;
     stream->end_slot = has_slot ? stream->head.slot + 1 : node_slot_count(node);
-    req->is_long = true; /* the following handlers run on a thread that may wait for the disk */
+    req->is_long = true;
     start_slot_read(req, stream, begin_stream);
 }

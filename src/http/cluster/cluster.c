@@ -2,14 +2,9 @@
 /* GET /v1/cluster and the routes below /v1/slots: the nodes and slots as this node or the slots' leaders see them.
  * Also the transfer of a slot's leadership, and the check whether this node can be stopped safely.
  *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. A replica is the copy of a slot on one
- * node. A view is what one node knows about a slot (struct node_slot); only the leader's view has the state of all
- * replicas. The counts of a slot (has_counts) are the values that come from the store, and so may need the disk. One
- * of them is the digest, a hash of the slot's data. A walk visits all slots, a group at a time (struct slot_walk). A
- * report is what a node says about itself (reports.h). In JTREE_OBJECT, a value of NULL omits its member.
- *
- * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
- * and names the next handler. After req->is_long is set, the handlers run on a thread that may wait for the disk. */
+ * A *view* is what one node knows about a slot (struct node_slot); only the leader's view has the state of all
+ * replicas. Its *counts* (has_counts) are the values that come from the store, such as the digest, and so may need the
+ * disk. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,23 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lists delete jobs, newest first, in pages.
  *
- * A delete job deletes matching messages in all slots. A slot is a shard of the channels, with its own Raft log and
- * leader. Each slot records only its own part of a job, so the state of a job is known only after asking all slots. The
- * cluster can keep hundreds of thousands of jobs, so a page is filled in rounds of two steps:
+ * Each slot records only its own part of a job, so the state of a job is known only after asking all slots. The cluster
+ * can keep hundreds of thousands of jobs, so a page is filled in rounds of two steps:
  *
- * Step 1 gets candidates, which are jobs that may belong on the page, from the slots' indexes of jobs.
- * Step 2 asks all slots for their parts of these candidates, and lists those that match the client's filter.
- *
- * Terms:
- * - A place is the sort key of a job. The list goes from high places to low ones.
- * - The horizon is the lowest place that a round covers. Below it, a slot may have jobs that it has not sent yet.
- * - A job is held if a legal hold has kept some of its messages, and purged when the deleted bytes have left all files.
- * - A consumer is an outside reader of changes. A job is confirmed when all consumers have processed its deletes.
- * - A job is open until it has ended, and is purged and confirmed.
- * - A scan (slot_scan.h) sends a query to each of several slots.
- *
- * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node) and
- * names the next handler. Setting req->timeout_start_ms restarts the request's timeout. */
+ * 1. Get candidates, which are jobs that may belong on the page, from the slots' indexes of jobs.
+ * 2. Ask all slots for their parts of these candidates, and list those that match the client's filter. */
 #include <stdlib.h>
 
 #include "http/cluster/delete_job_parts.h"
@@ -42,8 +30,9 @@ struct delete_job_listing {
     bool has_consumers;                                  /* false: slot 0 could not be read */
     uint32_t rounds_count, examined_count, listed_count; /* of this page: rounds, candidates, and listed jobs */
 
-    /* The state of the current round. The candidates are sorted, highest place first. No job is missing from them
-     * between list->resume_below and `horizon`. Below the horizon, some may be. */
+    /* The state of the current round. The candidates are sorted, highest sort key first. No job is missing from them
+     * between list->resume_below and `horizon`, the lowest sort key that the round covers. Below the horizon, some may
+     * be. */
     struct job_candidate candidates[2 * MSG_JOBS_PAGE_MAX];
     uint32_t candidates_count;
     bool has_horizon; /* false: they are complete to the end of the list */
@@ -86,7 +75,7 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
     }
 }
 
-/* Notes that candidates below `place` may be missing from this round. The horizon is the highest such place. */
+/* Notes that candidates below this sort key may be missing from this round. The horizon is the highest such key. */
 static void raise_horizon(struct delete_job_listing *listing, struct msg_job_place place)
 {
     if (!listing->has_horizon || msg_job_place_is_below(listing->horizon, place))
@@ -94,7 +83,7 @@ static void raise_horizon(struct delete_job_listing *listing, struct msg_job_pla
     listing->has_horizon = true;
 }
 
-/* Compares two candidates for qsort and bsearch, so that the highest place comes first. */
+/* Compares two candidates for qsort and bsearch, so that the highest sort key comes first. */
 static int compare_highest_first(const void *a, const void *b)
 {
     const struct job_candidate *one = a, *other = b;
@@ -102,7 +91,8 @@ static int compare_highest_first(const void *a, const void *b)
 }
 
 /* Merges the jobs that one slot has offered in step 1 into listing->candidates. The candidates stay sorted, highest
- * place first. The array has room for two pages during the merge, but at most one page (MSG_JOBS_PAGE_MAX) is kept. */
+ * sort key first. The array has room for two pages during the merge, but at most one page (MSG_JOBS_PAGE_MAX) is
+ * kept. */
 static void add_candidates(struct request *req, struct delete_job_listing *listing, const struct msg_delete_jobs *page)
 {
     /* Several slots can offer the same job. Add only those that are new. */
@@ -116,8 +106,9 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
     }
     qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), compare_highest_first);
 
-    /* Suppose that this slot has sent the places 90 to 70, and has more jobs, while another slot has sent 60. To list
-     * 60 now would skip a job that this slot has at 65. So the round must not go below 70, where this page ends. */
+    /* Suppose that this slot has sent the sort keys 90 to 70, and has more jobs, while another slot has sent 60. To
+     * list 60 now would skip a job that this slot has at 65. So the round must not go below 70, where this page
+     * ends. */
     if (page->more)
         raise_horizon(listing, page->last);
 

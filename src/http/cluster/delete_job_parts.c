@@ -1,14 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out how far delete jobs have come in the whole cluster. Each slot knows only the progress in its own channels
- * (its part of the job), so this file asks the slots and adds up their answers.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that a
- * selector (struct selection) matches: those of some users, channels or times. Each slot stores its own part of the
- * job, and removes that record some time after the end: it expires. A part is finished when it is done or held; held
- * means that a legal hold has kept some of its messages. It is purged when the bytes of its messages have left all
- * files. A consumer is a named reader of changes, which confirms the deletes that it has processed. A job may also
- * block a user from sending. A scan (slot_scan.h) reads the slots in groups. A reading (struct job_reading) is one
- * request's scan for some jobs, with their sums. A job's sample is the part from which its common fields are taken. */
+/* Asks the slots for their parts of delete jobs, and adds them up (delete_job_parts.h). */
 #include "http/cluster/delete_job_parts.h"
 
 #include <inttypes.h>
@@ -84,8 +75,6 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
 {
     assert(part->state < DELETE_JOB_STATES);
 
-    /* Fields that describe the whole job, such as the selector, are shown from one part, job->sample. Keep the most
-     * complete part for this. For example, a part that has ended lacks the selector's user and channel names. */
     if (knows_more_than_sample(job, part)) {
         /* The part's strings are freed with the slot's answer, so copy them. */
         job->sample = *part;
@@ -320,8 +309,7 @@ static json_t *name_json(struct bytes name, bool is_withheld)
 }
 
 /* Returns the JSON members that only a delete job has: its selector, its counts, and the operator and reason that the
- * client gave. What all parts have in common is taken from one of them, job->sample. In JTREE_OBJECT, a value of NULL
- * omits its member. */
+ * client gave. What all parts have in common is taken from one of them, job->sample. */
 static json_t *delete_details_json(const struct job_sum *job)
 {
     const struct selection *selected = &job->sample.selection;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads delete jobs from all slots. A delete job deletes the messages that a selector matches. Each slot has its own
- * *part* of a job, and the parts add up to what clients see. Private to this directory. Thread: the request's. */
+/* Reads delete jobs from all slots. Each slot stores its own *part* of a job, and removes that record some time after
+ * the end: the part expires. The parts add up to what clients see. Private to this directory. Thread: the request's. */
 #ifndef HTTP_DELETE_JOB_PARTS_H
 #define HTTP_DELETE_JOB_PARTS_H
 

@@ -2,17 +2,11 @@
 /* The HTTP handlers that begin, show, certify and cancel one delete job (delete_jobs.h, job_view.h). A client may ask
  * to wait until the job is purged, or confirmed by consumers. The handlers then poll the job's state.
  *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that
- * a selector matches; each slot has its own part of it, and a struct job_sum adds the parts up. A part is purged
- * when the bytes of its messages have left all files of all nodes; the job then gets a signed certificate of
- * erasure. A part is open until all replicas have applied the log entry that ends the part or, if the client waits for
- * the purge, until the part is purged. A consumer is a named reader of changes, which confirms the deletes that it has
- * processed. A job is held if a legal hold has kept some of its messages.
+ * A part is *open* until all replicas have applied the log entry that ends the part or, if the client waits for the
+ * purge, until the part is purged.
  *
- * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
- * and names the next handler. Setting req->timeout_start_ms restarts the request's timeout. To show a job, the handlers
- * run in this order: on_job_read, on_consumers_read, on_replicas_answered if there are open parts, and
- * reply_with_job. */
+ * To show a job, the handlers run in this order: on_job_read, on_consumers_read, on_replicas_answered if there are open
+ * parts, and reply_with_job. */
 #include "http/cluster/delete_jobs.h"
 
 #include <stdio.h>
@@ -47,9 +41,8 @@ static void return_to_caller(struct request *req)
     beginning->next(req, beginning->is_repeated);
 }
 
-/* Runs when slot 0 has answered DELETE_JOB_SPREAD, the command that tells it that all slots have the job. An error is
- * ignored: slot 0 then keeps the job among those that may have failed, but a list of jobs asks all slots before it
- * shows one as failed. */
+/* Runs when slot 0 has answered DELETE_JOB_SPREAD. An error is ignored: slot 0 then keeps the job among those that may
+ * have failed, but a list of jobs asks all slots before it shows one as failed. */
 static void on_spread_recorded(struct request *req)
 {
     node_call_free_result(&req->call);
@@ -285,8 +278,8 @@ static void append_unpurged_nodes(struct request *req, const struct job_request 
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
 
-            /* A replica has one purged index for all deletes, and one for erasures alone: the deletes that must be
-             * purged at once. `scope` selects the one for this job. */
+            /* A replica has one purged index for all deletes, and one for erasures alone. `scope` selects the one for
+             * this job. */
             bool has_purged = replica->purged[job->open_parts[i].scope] >= job->open_parts[i].awaited_index;
             if (has_purged)
                 continue;

@@ -1,13 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes for probes and tools: /livez, /readyz with its list of checks, /version and /openapi.json.
  *
- * Terms: A check is one condition of readiness (enum node_ready_check); the client can exclude checks.
  * /readyz?maintenance=1 also asks whether this node is safe to stop: it must be able to start again, which the main
- * thread finds out (the restart check), and no slot may need it for its majority. A slot is a shard of the channels,
- * with its own Raft log and leader.
- *
- * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
- * and names the next handler. req->accepts is the media type that the client wants. */
+ * thread finds out (the restart check), and no slot may need it for its majority. */
 #include <stdio.h>
 
 #include "certificate/certificate.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The common form in which clients see a job, and the interface of a provider: the code that shows, cancels and
- * lists the jobs of one kind. jobs.c has the table of providers. Private to this directory. Thread: the request's. */
+/* The common form in which clients see a job, and the interface of a provider. jobs.c has the table of providers.
+ * Private to this directory. Thread: the request's. */
 #ifndef HTTP_JOB_VIEW_H
 #define HTTP_JOB_VIEW_H
 

@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes below /v1/jobs. A job is work that takes longer than a request. The form of a job's id selects its
- * provider (job_view.h), which finds the job; this file checks the role and writes the JSON.
- *
- * Terms: A provider is the code that shows, cancels and lists the jobs of one kind: deletes, changes of the
- * cluster's members, or work on one node. An item is one result within a job: that of a slot (a shard of the
- * channels), of one node in a slot, or of a family (a kind of rows in the store). A job is open while it is queued
- * or running, and a delete job also until it is purged from all files, and the consumers (programs that follow the
- * deletes) have confirmed it. In JTREE_OBJECT, a value of NULL omits its member. */
+/* The routes below /v1/jobs. The form of a job's id selects its provider (job_view.h), which finds the job; this file
+ * checks the role and writes the JSON. */
 #include "http/cluster/jobs.h"
 
 #include <string.h>
@@ -28,8 +22,8 @@ struct provider {
     job_lister *list;
 };
 
-/* In the order in which jobs are listed. The deletes come before the operations (membership changes), because
- * listing the operations waits until the request's timeout if slot 0 has no leader. */
+/* In the order in which jobs are listed. The deletes come before the operations, because listing the operations waits
+ * until the request's timeout if slot 0 has no leader. */
 enum { PROVIDER_DELETES, PROVIDER_OPERATIONS, PROVIDER_NODE, PROVIDERS };
 static const struct provider providers[PROVIDERS] = {
     [PROVIDER_DELETES] = {/* needs_admin */ false, delete_jobs_show, delete_jobs_cancel, delete_jobs_list},

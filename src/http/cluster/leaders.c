@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/admin/leaders:balance spreads the leaders evenly over the nodes. node_plan_leaders makes the plan. Unless
- * the request is a dry run, the transfers are then made, at most HTTP_OPERATION_SLOTS_AT_ONCE at a time.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. A move is the transfer of one slot's
- * leadership to another node. A request runs as a chain of handlers. Each one replies, or waits for calls
- * (asynchronous operations of the node) and names the next handler. */
+ * the request is a dry run, the transfers are then made, at most HTTP_OPERATION_SLOTS_AT_ONCE at a time. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -2,9 +2,7 @@
 /* GET /metrics: the metrics of the node and of the HTTP server. Counters exist from the start, with the value 0. A
  * gauge whose value is unknown is left out. No label contains the name of a channel.
  *
- * The reply is in the text format of Prometheus. `prefix` is the configured beginning of the metrics' names, and a
- * series is one line with a value. A slot is a shard of the channels, with its own Raft log and leader. A replica is
- * the copy of a slot on one node, and its digest is a hash of its data. */
+ * The reply is in the text format of Prometheus. `prefix` is the configured beginning of the metrics' names. */
 #include "http/cluster/metrics.h"
 
 #include <inttypes.h>
@@ -36,8 +34,7 @@ static void write_histogram(struct buf *buf, const char *prefix, const char *nam
     uint64_t count = 0;
     metrics_head(buf, prefix, name, "histogram", help);
 
-    /* Prometheus buckets are cumulative. The upper bound doubles from each bucket to the next, and the last bucket
-     * has none. */
+    /* The upper bound doubles from each bucket to the next, and the last bucket has none. */
     for (int i = 0; i < NODE_HISTOGRAM_BUCKETS - 1; i++) {
         count += histogram->buckets[i];
         buf_printf(buf, "%s%s_bucket{le=\"%g\"} %" PRIu64 "\n", prefix, name,

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The part of GET /metrics about HTTP requests: counts and latencies, summed over all event loops.
- *
- * The output is in the text format of Prometheus. `prefix` is the configured beginning of the metrics' names, and a
- * series is one line with a value. An operation is what a route does with messages: send, read, delete or other. */
+/* The part of GET /metrics about HTTP requests: counts and latencies, summed over all event loops. */
 #include <inttypes.h>
 
 #include "http/cluster/metrics.h"

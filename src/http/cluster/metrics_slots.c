@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The part of GET /metrics about slots and replicas. Each node reports its own Raft logs. Only the leader of a slot
- * reports its replicas, so a sum over all nodes counts each replica once.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. A replica is the copy of a slot on one
- * node; a voter counts for the majority, and a learner does not. The delete log has a record of each delete in a
- * slot. A delete is pending for a replica that has not applied it yet. The counts of a slot (has_counts) are the
- * values that come from the store, and so may need the disk. `prefix` is the configured beginning of the metrics'
- * names, and a series is one line with a value. */
+ * reports its replicas, so a sum over all nodes counts each replica once. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -296,7 +290,7 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     uint32_t slots_count = node_slot_count(node);
     struct node_slot *slots = arena_alloc(&req->arena, slots_count * sizeof(*slots));
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
-    sums->may_read_disk = req->is_long; /* is_long: this runs on a thread that may wait for the disk */
+    sums->may_read_disk = req->is_long;
 
     /* On the event loop, a value that is only on disk cannot be read. Normally this function then returns false, to be
      * retried on a disk-read thread. But if the disk is slow, a retry would delay the whole reply, so the value is left

@@ -2,10 +2,8 @@
 /* Shows, cancels and lists the jobs that run on one node (job_view.h): consistency checks and compactions. Also has
  * the routes that start them.
  *
- * Terms: The owner of a job is the node that runs it, and whose id begins the job's id; other nodes forward requests
- * for the job to it. A report is what a node says about itself, including its jobs (reports.h). A request runs as a
- * chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node) and names the next
- * handler. */
+ * The owner of a job is the node that runs it, and whose id begins the job's id. Other nodes forward requests for the
+ * job to it. */
 #include "http/cluster/handlers.h"
 #include "http/cluster/job_view.h"
 #include "http/cluster/jobs.h"
@@ -168,7 +166,7 @@ void node_jobs_list(struct request *req, struct job_list *list)
 
 /* ---- starting jobs --------------------------------------------------------------------------- */
 
-/* POST /v1/admin/checks: starts a job that compares the replicas of one slot (shard), or of all slots. */
+/* POST /v1/admin/checks: starts a job that compares the replicas of one slot, or of all slots. */
 void check_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -191,7 +189,7 @@ void check_run(struct request *req)
 }
 
 /* POST /v1/admin/compactions: starts a job that rewrites the files of a node's store, so that deleted data takes no
- * space. The body may name the node, and one family (a kind of rows); the defaults are this node and all families. */
+ * space. The body may name the node, and one family; the defaults are this node and all families. */
 void compaction_run(struct request *req)
 {
     struct why why = {.err = OK};

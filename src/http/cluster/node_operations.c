@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Shows, cancels and lists the changes of the cluster's members as jobs (job_view.h).
  *
- * Terms: An operation is one such change, for example adding a node. The member table lists the nodes, and stores
- * the latest operation and a few earlier ones, so any node can report them, even after a restart. An operation is
- * identified by a revision (version number) of that table, and its job is named "members-<revision>". The placement
- * (struct node_placement) is the answer of the leader of slot 0 about the table, and includes the operations. A
- * request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
- * and names the next handler. */
+ * The member table stores the latest operation and a few earlier ones, so any node can report them, even after a
+ * restart. An operation is identified by a revision of that table, and its job is named "members-<revision>". The
+ * placement (struct node_placement) is the answer of the leader of slot 0 about the table, and includes the
+ * operations. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -79,7 +77,7 @@ static struct job_view view_of(struct request *req, const struct node_operation 
     bool is_done = operation->state == NODE_OPERATION_DONE;
 
     /* An operation is done, cancelled or running. This view is complete for the first two; a running operation
-     * overwrites the state and the progress below. In JTREE_OBJECT, a value of NULL omits its member. */
+     * overwrites the state and the progress below. */
     struct job_view view = {
         .id = node_operations_id(req, operation->revision),
         .kind = kind_of(operation),

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the placement (which node holds which slots, and the current membership change) from the leader of slot 0.
- * node_operations.c uses the placement to show membership changes as jobs; nodes.c uses it too. Thread: the one that
- * handles the request. */
+/* Reads the placement from the leader of slot 0. node_operations.c uses the placement to show membership changes as
+ * jobs; nodes.c uses it too. Thread: the one that handles the request. */
 #ifndef HTTP_NODE_OPERATIONS_H
 #define HTTP_NODE_OPERATIONS_H
 
@@ -9,8 +8,8 @@
 
 #define NODE_OPERATION_PREFIX "members-"
 
-/* Returns the job id of a membership change (an operation): "members-" and its revision of the member table. The
- * string is in the request's arena. */
+/* Returns the job id of an operation: "members-" and its revision of the member table. The string is in the request's
+ * arena. */
 const char *node_operations_id(struct request *req, uint64_t revision);
 /* Asks the leader of slot 0 for the placement, and runs next when the answer or an error is in req->call. */
 void node_operations_fetch_placement(struct request *req, request_handler *next);

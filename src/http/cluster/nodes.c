@@ -1,14 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The HTTP routes with which an operator adds, drains and removes nodes, and sees or changes which nodes hold which
  * data. A change is answered with 202 once it is stored. The data moves afterwards, and the change is complete when all
- * slots are settled.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. The member table lists the nodes and
- * the slots that each one should hold; the leader of slot 0 changes it, and each change raises its revision. The
- * placement is that assignment, with the progress towards it. A slot is settled when its replicas are where the
- * table says. An operation is a change that has been started; clients see it as a job. To drain a node is to move
- * its leaderships, and if possible its replicas, to other nodes. A request runs as a chain of handlers. Each one
- * replies, or waits for calls (asynchronous operations of the node) and names the next handler. */
+ * slots are settled. */
 #include <inttypes.h>
 #include <stdlib.h>
 

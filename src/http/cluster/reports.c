@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects the reports of all nodes (reports.h), so that this node can answer for the whole cluster. A report has
- * what only one node knows: its readiness, key, alarms and jobs.
- *
- * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
- * and names the next handler. */
+/* Collects the reports of all nodes (reports.h). */
 #include "http/cluster/reports.h"
 
 #include <stdio.h>

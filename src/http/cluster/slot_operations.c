@@ -6,12 +6,7 @@
  * - config shows the node's options.
  *
  * The first two work on one slot, or on all slots, a few at a time. If a slot fails, the others continue, and `failed`
- * in the reply lists the slot with its error.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. To compact a Raft log is to remove its
- * applied entries. The delete log has a record of each delete in a slot; its floor is the log index up to which
- * records were removed. A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous
- * operations of the node) and names the next handler. */
+ * in the reply lists the slot with its error. */
 #include <stdlib.h>
 
 #include "http/request/json_fields.h"

@@ -1,17 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Handles a batch: an HTTP request in which a client sends many messages to be stored. The messages of one slot form a
  * "group", which goes to that slot as one APPEND command. A command has one "part" per channel, in the order of the
- * request. A message with expected_last_seq (it is stored only if that is the channel's last seq) starts a new part,
- * because the condition applies to a whole part.
+ * request. A message with expected_last_seq starts a new part, because the condition applies to a whole part.
  *
  * A message with invalid contents fails alone, unless the batch is atomic: then all messages are stored, or none. If
  * the JSON itself is invalid, the whole request is refused and nothing is sent. Everything is therefore parsed
- * before the first command is sent. A dry run ends there.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
- * An item is one parsed message, or the reason why it is invalid. A call is the node's work on one command. An
- * imported message comes from another system, and has its seq there or an import position, which says how far the
- * import has come in its channel. item->original has these values, and the timestamp if the client has given one. */
+ * before the first command is sent. A dry run ends there. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -25,7 +19,7 @@
 
 enum {
     PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES,
-    NO_INDEX = UINT16_MAX, /* a free place in part_table or groups_by_slot; both are filled with the byte 0xff */
+    NO_INDEX = UINT16_MAX, /* a free bucket in part_table or groups_by_slot; both are filled with the byte 0xff */
     BATCH_FIRST_CAPACITY = 32,
     ESTIMATE_MARGIN_BYTES = 4096, /* added to the estimated size of a command's parts */
     RESULT_USUAL_BYTES = 192,     /* these two estimate the size of a reply */
@@ -89,7 +83,7 @@ static struct batch_request *batch_new(struct request *req, bool messages_name_c
     return batch;
 }
 
-/* Returns the place for one more message. Pointers to earlier items may become invalid. */
+/* Returns the item for one more message. Pointers to earlier items may become invalid. */
 static struct message_input *batch_add(struct request *req, struct batch_request *batch)
 {
     if (batch->items_count == batch->items_capacity)
@@ -225,8 +219,8 @@ static void assign_part(struct batch_request *batch, struct message_input *item,
         group->bytes += item->channel.id.len + HTTP_MESSAGE_OVERHEAD_BYTES;
 }
 
-/* Builds batch->parts and batch->groups from the valid messages. Sets item->index to the place of each message in its
- * slot's command, which is also the place of its result. */
+/* Builds batch->parts and batch->groups from the valid messages. Sets item->index to the index of each message in its
+ * slot's command, which is also the index of its result. */
 static void group_items(struct request *req, struct batch_request *batch)
 {
     uint32_t slots_count = node_slot_count(http_node(req->http));
@@ -259,8 +253,8 @@ static void group_items(struct request *req, struct batch_request *batch)
         struct part *part = &batch->parts[item->part];
         item->index = part->first_index + part->filled_count;
 
-        /* An "original" is the timestamp, seq or import position that the client has given for a message. Few messages
-         * have one, so part->originals, which is parallel to part->messages, is allocated only when needed. */
+        /* Few messages have an original, so part->originals, which is parallel to part->messages, is allocated only
+         * when needed. */
         if (message_input_has_original(item) && part->originals == NULL)
             part->originals = arena_zero(&req->arena, part->messages_count * sizeof(*part->originals));
         if (part->originals != NULL)
@@ -700,9 +694,8 @@ static void start_batch(struct request *req, bool messages_name_channel)
     if (is_atomic && !check_atomic_or_reply(req, batch))
         return;
 
-    /* A channel remembers its highest import position, and skips messages up to there as already imported. If position
-     * 5 is invalid and 6 were stored, the client could never send a corrected 5. So 6 must fail too. A dry run stores
-     * nothing, and does not need this precaution. */
+    /* The client could never send a corrected message if later ones were stored (fail_imports_after_invalid). A dry run
+     * stores nothing, and does not need this precaution. */
     if (!is_dry_run)
         fail_imports_after_invalid(req, batch);
     group_items(req, batch);

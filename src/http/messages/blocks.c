@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that list blocked users and unblock a user. A blocked user cannot send messages. A user becomes blocked
- * when a request to delete that user's messages has the option `block` (selected.c).
+/* The routes that list blocked users and unblock a user. A user becomes blocked when a request to delete that user's
+ * messages has the option `block` (selected.c).
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. Each slot has its own blocked users, so the list
- * merges the users of all slots. A slot scan (slot_scan.h) goes through the slots in order: its callback `build_query`
- * sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at the end. The scope of a cursor is a
- * hash that ties it to one list. */
+ * Each slot has its own blocked users, so the list merges the users of all slots. */
 #include <stdlib.h>
 
 #include "http/messages/handlers.h"

@@ -1,16 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/channels/{channel_type}/{channel_id} shows the state of one channel. GET /v1/channels lists channels,
- * merged from all slots and sorted by name, or with order=recent by the time of their last message.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots in
- * order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
- * the end. The scope of a cursor is a hash that ties it to one list. A channel is held while a legal hold forbids
- * deletes and edits in it.
- *
- * Terms of the list: A rank is a channel's sort key. A piece is what one query reads of a slot. The candidates are
- * the channels read so far that may be on the page. The bound is the first rank that is known not to fit on the
- * page. The horizon is the rank at which reading a slot stopped because it had too many empty channels to skip; the
- * page cannot go past it, because the rest of that slot is unknown. */
+ * merged from all slots and sorted by name, or with order=recent by the time of their last message. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -46,8 +36,8 @@ static void write_channel(const struct request *req, struct buf *out, const stru
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
 
-    /* A seq is the number of a message in its channel. After a restore from a backup, the numbering jumps ahead, so
-     * that the seqs of lost messages are not used again. "skipped" lists these gaps. */
+    /* After a restore from a backup, the numbering jumps ahead, so that the seqs of lost messages are not used again.
+     * "skipped" lists these gaps. */
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
 
     jwrite_member_bool(out, "held", channel->hold.len > 0);
@@ -63,8 +53,8 @@ static void write_channel(const struct request *req, struct buf *out, const stru
         buf_put_u8(out, '}');
     }
 
-    /* The retention limits say when the channel's old messages expire. The reply for a single channel leaves them out:
-     * its ETag does not depend on the limits, so a client's cache could keep showing outdated limits. */
+    /* The reply for a single channel leaves the retention limits out: its ETag does not depend on them, so a client's
+     * cache could keep showing outdated limits. */
     const struct retention limits = {.max_age_ms = channel->retention_max_age_ms,
                                      .max_messages = channel->retention_max_messages,
                                      .max_bytes = channel->retention_max_bytes};
@@ -133,13 +123,13 @@ struct rank {
     struct channel channel;
 };
 
-/* A rank with its own copy of the channel id, so that it outlives the answer that it came from. */
+/* A sort key with its own copy of the channel id, so that it outlives the answer that it came from. */
 struct kept_rank {
-    struct rank rank; /* an empty channel id means no rank */
+    struct rank rank; /* an empty channel id means no key */
     uint8_t id[CHANNEL_ID_MAX_BYTES];
 };
 
-/* A candidate for the page, with the JSON object that the reply would have for it. */
+/* A channel that may be on the page, with the JSON object that the reply would have for it. */
 struct ranked_channel {
     struct rank rank;
     struct bytes json;
@@ -152,11 +142,12 @@ struct channels_state {
     bool is_by_time, includes_empty, includes_first_message;
     uint64_t scope;
     struct rank previous_page_last; /* from the cursor; has an empty id on the first page */
-    uint32_t first_piece_limit;     /* limit of the first query in each slot */
+    uint32_t first_piece_limit;     /* limit of the first query (piece) in each slot */
     uint32_t piece_limit;           /* limit of the next query in scan.slot */
     struct kept_rank last_read;     /* the last channel that was read in scan.slot */
     struct kept_rank bound;         /* this channel and all later ones do not fit on the page */
-    /* In a list by name: a slot was read only as far as this channel, so the page ends here, full or not. */
+    /* In a list by name: a slot had too many empty channels to skip, and was read only as far as this channel. So the
+     * page ends here, full or not. */
     struct kept_rank horizon;
     uint32_t channels_read_count;                    /* channels that were read in all slots */
     uint32_t empty_skipped_count, empty_skipped_max; /* in scan.slot, and the limit for one slot */
@@ -169,7 +160,7 @@ struct channels_state {
     struct msg_query *queries; /* one for each call */
 };
 
-/* The meaning of cursor.numbers. With cursor.name, they give the rank after which the next page begins. */
+/* The meaning of cursor.numbers. With cursor.name, they give the sort key after which the next page begins. */
 enum { CURSOR_TIME, CURSOR_TYPE };
 enum {
     PIECE_MIN_ITEMS = 4,   /* added to the limit of a slot's first query */
@@ -190,7 +181,7 @@ static int compare_candidates(const void *a, const void *b)
     return compare_ranks(&((const struct ranked_channel *)a)->rank, &((const struct ranked_channel *)b)->rank);
 }
 
-/* Stores rank in *kept with a copy of its channel id, so that it outlives the answer that it came from. */
+/* Stores the key in *kept, with a copy of its channel id. */
 static void copy_rank(struct kept_rank *kept, struct rank rank)
 {
     memcpy(kept->id, rank.channel.id.data, rank.channel.id.len);
@@ -279,8 +270,8 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 /* Adds the channels of one answer to the candidates, if they can be on the page. Counts the channels that
  * include_empty=false leaves out, so that the caller can stop reading a slot that has too many.
  *
- * Returns the rank of the answer's last channel, added or not: the next query of the slot continues after that channel.
- * For an empty answer, the rank has an empty id. */
+ * Returns the sort key of the answer's last channel, added or not: the next query of the slot continues after that
+ * channel. For an empty answer, the key has an empty id. */
 static struct rank add_candidates(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
@@ -370,8 +361,8 @@ static enum err visit_slot_channels(struct request *req, struct slot_scan *scan,
     return err;
 }
 
-/* Ends and sends the reply, into which all candidates have been written. Its cursor is the rank after which the next
- * page begins. */
+/* Ends and sends the reply, into which all candidates have been written. Its cursor is the sort key after which the
+ * next page begins. */
 static void send_page(struct request *req, struct channels_state *state)
 {
     struct cursor next = {.scope = state->scope};
@@ -386,7 +377,7 @@ static void send_page(struct request *req, struct channels_state *state)
     }
 
     /* A page can end before the end of the list for two reasons: a channel did not fit (the bound), or reading gave up
-     * in a long run of empty channels (the horizon). If both happened, the page ends at the lower of the two ranks.
+     * in a long run of empty channels (the horizon). If both happened, the page ends at the lower of the two keys.
      *
      * If the page ends at the horizon, the next page continues from there. For example, its last channel is "c", and
      * the empty channels "d" to "m" were skipped: continuing after "c" would only read those again. CURSOR_TIME stays

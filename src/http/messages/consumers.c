@@ -1,18 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes of /v1/consumers. A consumer is a named reader of the feed, the stream of all messages and deletes in the
- * channels that match a filter (base/consumer.h).
+/* The routes of /v1/consumers (base/consumer.h).
  *
  * A request has three steps, and waits for other threads or nodes between them. First it reads all consumers from slot
  * 0 (confirmations_read_consumers, load_consumers_or_fail). Then a PUT or DELETE sends one CONSUMER command to slot 0
  * (send_command), after which a PUT continues as a GET. Last, a GET asks every slot for each consumer's lag
  * (read_lags), and replies.
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. Slot 0 stores the consumers. A cursor has a log
- * index for each slot, and says how far a reader has come. A consumer confirms deletes by storing a cursor that is past
- * them. Its lag is the age of the oldest delete that it has not confirmed. The origin of a cursor says where its feed
- * began. The field `stated` has a consumer as a request states it: name, owner, filter and cursor. A slot scan
- * (slot_scan.h) goes through the slots in order: its callback `build_query` sets a slot's query, `visit` takes the
- * answer of scan->slot, and `finish` runs at the end. */
+ * A consumer's *lag* is the age of the oldest delete that it has not confirmed. */
 #include "http/messages/handlers.h"
 #include "http/request/access.h"
 #include "http/request/confirmations.h"
@@ -319,8 +313,7 @@ static enum err outcome_to_error(const struct request *req, enum consumer_outcom
     return OK;
 }
 
-/* Logs the creation or removal of a consumer, because a certificate of erasure (the signed proof of a delete)
- * depends on which consumers exist. */
+/* Logs the creation or removal of a consumer, because a certificate of erasure depends on which consumers exist. */
 static void log_change(const struct request *req, const char *message)
 {
     log_info("http", message, "consumer=%.*s token=%s", (int)req->name.len, (const char *)req->name.data,
@@ -434,9 +427,9 @@ static bool choose_action(struct consumers_request *state, const struct consumer
     return is_cursor_ahead(state, &stored->stated);
 }
 
-/* Whether the feed that produced the cursor of a PUT began at the right place. To confirm, the feed must have begun
- * at the consumer's stored cursor, because another feed may have skipped deletes. To create a consumer, the feed
- * must have begun at the start or at "now", not at the cursor of a consumer. */
+/* Whether the feed that produced the cursor of a PUT began at the right cursor. To confirm, the feed must have begun at
+ * the consumer's stored cursor, because another feed may have skipped deletes. To create a consumer, the feed must have
+ * begun at the start or at "now", not at the cursor of a consumer. */
 static bool has_valid_cursor_origin(const struct consumers_request *state, const struct consumer_state *stored)
 {
     if (state->command.action == CONSUMER_CONFIRM)

@@ -1,18 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The HTTP routes with which a client audits deletes. They report how far each replica has got with one delete, return
- * the certificate of a delete, and list past deletes as JSON or CSV.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
- * log, and a replica is a node's copy of the slot. The delete log has a record of each delete; a slot's floor is the
- * log index above which its delete log is complete. To purge a delete is to remove the bytes of its messages from a
- * node's files. The proof is what the slot has recorded about a delete: whether all replicas have applied it, and
- * purged it. A certificate is a signed document of that purge. A consumer is a registered reader of the change feed,
- * which confirms the deletes that it has processed.
- *
- * The status of a delete is found in rounds: a round reads the record and the proof, then the consumers, and then
- * asks the replicas. If the client waits for a state, rounds repeat. The lists use a slot scan (slot_scan.h), which
- * goes through the slots in order: its callback `build_query` sets a slot's query, `visit` takes the answer of slot
- * scan->slot, and `finish` runs at the end. The scope of a cursor is a hash that ties it to one list. */
+ * the certificate of a delete, and list past deletes as JSON or CSV. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -398,8 +386,8 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
 
-    /* An empty channel can be "forgotten": it is removed, and its name is erased even from its delete records. They
-     * identify the channel by a number instead. `forgets` is true in the record that has removed the channel. */
+    /* The records of a forgotten channel have no name, and identify it by a number instead. `forgets` is true in the
+     * record that has removed the channel. */
     if (record->channel.id.len == 0) {
         jwrite_member_u64(out, "channel_number", record->trace.number);
         jwrite_member_bool(out, "forgets", record->trace.is_last);

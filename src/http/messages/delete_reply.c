@@ -1,10 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the JSON members that several replies about deletes share: ranges of message numbers (seqs), which nodes have
- * applied the delete, and whether all nodes have purged it.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
- * log. A replica is a node's copy of a slot; voters and learners are the two kinds of replicas in Raft. To purge a
- * delete is to remove the bytes of its messages from a node's files. */
+/* Writes the JSON members that several replies about deletes share (delete_reply.h). */
 #include "http/messages/delete_reply.h"
 
 #include "text/jwrite.h"

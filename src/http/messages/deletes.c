@@ -1,18 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that delete messages in one channel: by range, seqs, age or number to keep. The server
- * resolves the request against the channel's current state after a linearizable read, and writes explicit ranges to
- * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. A short delete of
- * given seqs needs no read (needs_preview).
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel. A
- * linearizable read sees every write that was acknowledged before it began. Its result, the preview, has the ranges and
- * counts that the delete would have. The form of a request is its way to select messages. A long delete is sent as
- * several commands, its parts (delete_parts.h). `clamp` cuts a range at the channel's last seq, and `erase` removes the
- * messages' bytes from the files at once. A channel is held while a legal hold forbids deletes and edits in it. A
- * forgotten channel is an empty one that was removed together with its name.
- *
- * An undo is a restore that takes back chosen deletes. The demand of a request covers the messages that it asks to
- * delete but that are gone already; it is recorded so that no undo brings them back. */
+/* The routes that delete messages in one channel: by range, seqs, age or number to keep. The server resolves the
+ * request against the channel's current state after a linearizable read, and writes explicit ranges to the Raft log.
+ * Every replica therefore deletes the same messages. That read is the *preview*: it finds the ranges and counts that
+ * the delete would have. A dry run stops after it. A short delete of given seqs needs no read (needs_preview). */
 #include <inttypes.h>
 
 #include "base/ranges.h"

@@ -2,15 +2,11 @@
 /* PUT .../messages/{seq}: replaces the payload of a message.
  *
  * An edit is a command in the Raft log, and succeeds or fails when that command is applied. Even so, the handler first
- * reads the message with a linearizable (up-to-date) read, and refuses an edit that is sure to fail. Suppose that a
- * client retries an edit after the message was deleted. Without the read, the command would write the deleted text to
- * the disk again, in the Raft log. The cluster could then not certify that the text is erased until after the next
- * purge, which removes deleted data from the files.
+ * reads the message with a linearizable read, and refuses an edit that is sure to fail. Suppose that a client retries
+ * an edit after the message was deleted. Without the read, the command would write the deleted text to the disk again,
+ * in the Raft log. The cluster could then not certify that the text is erased until after the next purge.
  *
- * Terms: A seq is the number of a message in its channel. A message's version is 1 at first, and rises with each
- * edit. An edit deletes the old payload, so it is recorded like a delete: with an id, and an origin (who asked, and
- * why). With `erase`, the old payload is purged at once. A channel is held while a legal hold forbids deletes and
- * edits in it. */
+ * An edit deletes the old payload, so it is recorded like a delete: with an id and an origin. */
 #include <inttypes.h>
 #include <string.h>
 

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Formats the ETags of channels and messages, and checks If-Match against them (etag.h).
- *
- * Terms: A seq is the number of a message in its channel. The ETag of a channel has its last seq and its delete
- * version, which counts its deletes and edits. A channel is held while a legal hold forbids deletes and edits in it. */
+/* Formats the ETags of channels and messages, and checks If-Match against them (etag.h). */
 #include "http/messages/etag.h"
 
 #include <inttypes.h>

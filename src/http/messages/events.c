@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the framing of stream events for tail.c and feed.c, as Server-Sent Events or NDJSON (events.h).
- *
- * Terms: A tail streams the changes of one channel, and a feed those of many. MEDIA_EVENTS means Server-Sent Events. */
+/* Writes the framing of stream events for tail.c and feed.c, as Server-Sent Events or NDJSON (events.h). */
 #include "http/messages/events.h"
 
 #include "http/request/reply.h"

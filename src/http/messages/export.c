@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET .../messages:export streams a range of one channel's messages to the client, as one JSON object per line. The
  * messages are read one page at a time. Every seq of the range appears once, as a message or in a deleted or damaged
- * range. The last line has the totals, so that clients can detect an incomplete export.
- *
- * Terms: A seq is the number of a message in its channel. A damaged range has messages that cannot be read. A part
- * of the stream is one page. */
+ * range. The last line has the totals, so that clients can detect an incomplete export. */
 #include <inttypes.h>
 
 #include "http/messages/handlers.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/changes, the "feed", sends the messages, edits and deletes of all channels that match a filter. msg/feed.h
- * decides what to send for a slot; one answer is a "batch". One call of write_next_part writes a "part" of the
- * stream. This file decides which slots to read.
+/* GET /v1/changes, the feed, sends the messages, edits and deletes of all channels that match a filter. msg/feed.h
+ * decides what to send for a slot; one answer is a "batch". One call of write_next_part writes a "part" of the stream.
+ * This file decides which slots to read.
  *
  * Nothing is queued for a client. When it can take more data, a "round" reads some of the slots that have changed,
  * with one linearizable READ each. So a message whose delete was acknowledged before the round is not sent, even by
@@ -14,11 +14,8 @@
  * A slot that fails is reported as unavailable and tried again, while the others continue. Before the reply begins,
  * check_slots reads each slot once, only to validate the cursor.
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. A READ is a call to the node that waits until the
- * slot is up to date. The cursor has a log index for each slot, and says how far the client has read; a `cursor`
- * event sends it. A lane is the rest of the stream's state for one slot. In a round, the slots take turns, with one
- * batch in each turn. If a slot's recent changes do not reach back to the cursor, a scan goes through all its
- * channels instead; a cursor can record only one scan. */
+ * If a slot's recent changes do not reach back to the cursor, a scan goes through all its channels instead. A cursor
+ * can record only one scan. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -47,7 +44,7 @@ enum {
     READ_TIMEOUT_STEP_MS = 1000 /* timeout of a slot's READ; grows by this much with each failure */
 };
 
-/* A "lane": the stream's state for one slot, in addition to the cursor. */
+/* The stream's state for one slot, in addition to the cursor. */
 struct lane {
     uint64_t sent_id;          /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
     uint64_t paused_until_ms;  /* the slot is not read before this time */
@@ -67,8 +64,7 @@ struct feed {
     bool is_second_check_pass;
     struct lane *lanes; /* one for each slot */
     struct request_interest *interests;
-    /* The channel at which the scan in cursor.scan continues. A scan goes through all channels of a slot
-     * (msg/feed.h). */
+    /* The channel at which the scan in cursor.scan continues. */
     uint8_t scan_channel_type, scan_channel_id[CHANNEL_ID_MAX_BYTES];
     size_t scan_channel_id_len;
 
@@ -265,7 +261,7 @@ static bool is_cursor_wrong(enum err err)
     return err == ERR_BAD_PARAMETER || err == ERR_UNKNOWN_HISTORY;
 }
 
-/* Moves the cursor and the slot's lane past a batch that was written. */
+/* Moves the cursor and the slot's state past a batch that was written. */
 static void advance_past_batch(struct feed *feed, const struct node_call *call, const struct feed_batch *batch)
 {
     struct lane *lane = &feed->lanes[call->slot];
@@ -288,8 +284,8 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
             memcpy(feed->scan_channel_id, batch->next.scan_channel.id.data, feed->scan_channel_id_len);
     }
 
-    /* Start the lane afresh, which also clears its failures. A slot that has caught up pauses briefly, so that new
-     * events are collected into one batch.
+    /* Start the slot's state afresh, which also clears its failures. A slot that has caught up pauses briefly, so that
+     * new events are collected into one batch.
      *
      * One log entry can hold many messages, and a batch may end in the middle of them. sent_id is then the id of the
      * message after which the next batch continues. call->answer is set only if another node did the read. */
@@ -565,7 +561,7 @@ static enum stream_next write_next_part(struct request *req)
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* Handles the result of one slot's READ for check_slots, and prepares the slot's lane for the stream. Returns an error
+/* Handles the result of one slot's READ for check_slots, and prepares the slot's state for the stream. Returns an error
  * if the request must be refused: the cursor is wrong, or from=now finds no starting point. After any other failure the
  * slot is only marked as unavailable, and the stream tries it again. */
 static enum err init_lane_from_check(struct request *req, struct feed *feed, const struct node_call *call,
@@ -626,7 +622,7 @@ static void check_slots(struct request *req)
     if (err != OK) {
         reply_problem(req, err, &why);
     } else if (feed->calls_count > 0) {
-        /* The next call of check_slots may wait for the disk. is_long moves it to a thread that may block. */
+        /* The next call of check_slots may wait for the disk. */
         req->is_long = true;
         request_wait_calls(req, feed->calls, feed->calls_count, check_slots);
     } else {

@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* /v1/admin/holds: lists, sets and lifts legal holds (base/hold.h). A hold forbids deletes and edits in the channels
- * that match its filter; msg/apply/holds.c enforces that. A hold never changes, because a narrower filter would lift a
- * part of it.
+/* /v1/admin/holds: lists, sets and lifts legal holds (base/hold.h), which msg/apply/holds.c enforces. A hold never
+ * changes, because a narrower filter would lift a part of it.
  *
  * Holds are stored together with the retention rules. Slot 0 has the authoritative list, whose revision rises with each
  * change, and the other slots have copies (rules_update.h). Each request first reads that list into update.all, and
- * then runs its handler update.decide. After a change, update.done runs when all slots have the copy.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots in
- * order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
- * the end. A dry run reports what a request would do, and changes nothing. */
+ * then runs its handler update.decide. After a change, update.done runs when all slots have the copy. */
 #include <string.h>
 
 #include "http/messages/handlers.h"
@@ -44,7 +39,7 @@ static struct holds_state *new_state(struct request *req, request_handler *decid
     return state;
 }
 
-/* Starts `scan` with linearizable (up-to-date) reads. */
+/* Starts `scan` with linearizable reads. */
 static void start_scan(struct request *req, struct slot_scan scan)
 {
     struct holds_state *state = req->state;

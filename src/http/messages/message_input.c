@@ -1,13 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses and validates one message of a send, a batch, an import or an edit, and explains why an append was refused
- * (message_input.h).
- *
- * Terms: An item (struct message_input) is one parsed message. It also stores its error, so that one message of a
- * batch can fail alone. A seq is the number of a message in its channel. A client_msg_no is an id that the sender
- * gives a message, so that a retry stores it only once. An import stores messages from another system or from an
- * export; a message's `original` has the time and seq that it had there. An import position says how far an import
- * has come in a channel. A hole is an imported range of seqs without messages. A forgotten channel is an empty one
- * that was removed together with its name. */
+ * (message_input.h). */
 #include "http/messages/message_input.h"
 
 #include <inttypes.h>
@@ -169,8 +162,7 @@ static enum err read_payload(struct request *req, struct message_input *item, co
     return err == OK ? check_payload_size(req, item) : err;
 }
 
-/* Reads the optional member expected_last_seq. With it, the message is stored only if that is the channel's last
- * seq. */
+/* Reads the optional member expected_last_seq. */
 static enum err read_expected_last_seq(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *value = json_fields_find(object, "expected_last_seq");
@@ -198,8 +190,7 @@ static enum err parse_ttl(struct request *req, struct message_input *item, struc
     return OK;
 }
 
-/* Reads the channel that a message of a batch names, checks the caller's access to it, and sets item->slot, the
- * shard that stores it. */
+/* Reads the channel that a message of a batch names, checks the caller's access to it, and sets item->slot. */
 static enum err read_channel(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *type = json_fields_find(object, "channel_type");

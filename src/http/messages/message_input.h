@@ -9,7 +9,7 @@
 #include "wire/command.h"
 
 struct message_input {
-    enum err err; /* if not OK, the message is invalid and is not sent */
+    enum err err; /* if not OK, the message is invalid and is not sent; so one message of a batch can fail alone */
     struct why *why;
     struct channel channel;
     struct message_body message;

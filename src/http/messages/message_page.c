@@ -6,13 +6,6 @@
  * the next page. The position keeps the log index of the first page, so that `channels:sync` reports any message of
  * an earlier page that was deleted since.
  *
- * Terms: A seq is the number of a message in its channel. A client_msg_no is an id that the sender gives a message,
- * so that a retry stores it only once. A position says how much of a channel a client knows: its messages up to a
- * seq, and its deletes and edits up to an index of the Raft log. `channels:sync` returns what has changed since a
- * position. A history is the life of a cluster between two restores. A cursor says where the next page begins, and
- * its scope is a hash that ties it to one list. A READ is a call to the node that ends when the request's queries
- * can be answered.
- *
  * A request selects messages by a range of seqs and times, by a list `seqs`, or by a search for a `client_msg_no`. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -576,7 +569,7 @@ static void reply_raw(struct request *req, const struct msg_message *message)
 }
 
 /* Replies that a message cannot be read. For a deleted one, the reply has the id of the delete, which consists of the
- * channel's slot (shard) and delete_index. That is the log index of the delete, or 0 if it is not known. */
+ * channel's slot and delete_index. That is the log index of the delete, or 0 if it is not known. */
 static void reply_message_error(struct request *req, enum err err, const struct why *why, uint64_t delete_index)
 {
     reply_problem_begin(req, err, why);

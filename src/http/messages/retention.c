@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* PUT, GET and DELETE .../retention: the retention limits of one channel, beyond which its oldest messages are
- * deleted. A limit of 0 means none. The limits are stored with the channel and replicated through the Raft log.
- * Rules, which set limits for many channels, are in rules.c.
- *
- * Terms: A dry run reports what a request would do, and changes nothing. Held messages are those that a legal hold
- * protects from being deleted. */
+/* PUT, GET and DELETE .../retention: the retention limits of one channel. A limit of 0 means none. The limits are
+ * stored with the channel and replicated through the Raft log. Rules, which set limits for many channels, are in
+ * rules.c. */
 #include <inttypes.h>
 
 #include "http/request/json_fields.h"

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The HTTP handlers of /v1/retention, which show, set and remove retention rules. A rule limits the age, number or size
- * of the messages in each channel with a given type and name prefix. Messages beyond the limits are deleted.
+/* The HTTP handlers of /v1/retention, which show, set and remove retention rules.
  *
  * Slot 0 has the authoritative list of rules, and the other slots have copies (rules_update.h). So a request has up to
  * three steps: read the list from slot 0; show or change it; after a change, reply once all slots have a copy.
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. A limited token is an access token for only some
- * channels. A caller sees only the rules whose channels its token covers. A dry run reports what a request would do,
- * and changes nothing. */
+ * A caller sees only the rules whose channels its token covers. */
 #include "http/messages/handlers.h"
 #include "http/messages/retention_limits.h"
 #include "http/messages/rules_update.h"
@@ -103,8 +100,7 @@ void rules_run(struct request *req)
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
 /* Replies to the dry run of a PUT, with the rule and the number of messages that it would delete now.
- * held_message_count counts further messages that exceed its limits, but are under a legal hold, which forbids
- * deletes. */
+ * held_message_count counts further messages that exceed its limits, but are under a legal hold. */
 static void reply_dry_run(struct request *req)
 {
     const struct rules_request *state = req->state;

@@ -1,12 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries out a request to change the retention rules, which delete old messages, or the legal holds, which protect
- * messages from deletion. The change is stored in slot 0, and then copied to all other slots (rules_update.h).
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. Slot 0 has the authoritative rules, and their
- * revision rises with each change. A proposal is the command that asks slot 0 to store the next revision. The
- * request's state begins with a struct rules_update, whose handler `decide` runs after each read of the rules, and
- * `done` when all slots have a change. A dry run counts what a change would delete, with a slot scan (slot_scan.h):
- * its callback `build_query` sets a slot's query, and `visit` takes the answer of scan->slot. */
+/* Changes the retention rules or the legal holds in slot 0, and copies them to all other slots (rules_update.h). */
 #include "http/messages/rules_update.h"
 
 #include <string.h>

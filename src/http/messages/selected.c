@@ -1,16 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts the messages that a selector matches, and begins the job that deletes them. A selector (struct selection)
- * chooses messages in many channels, by sender, channel and time.
+/* Counts the messages that a selector matches, and begins the job that deletes them.
  *
  * The job begins with one command in every slot. The slots' leaders then delete the messages (src/node/jobs), and any
- * node can report the job (http/cluster/delete_jobs.c).
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots in
- * order: its callback `build_query` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
- * the end. A channel is held while a legal hold forbids deletes and edits in it. A blocked user cannot send. An erasure
- * is a job that also removes the messages' bytes from the files at once. The salt is a random secret with which the
- * selector's names are hashed, so that the cluster can drop the names while the client can still show what the job's
- * certificate of erasure is about. A limited token is an access token for only some channels. */
+ * node can report the job (http/cluster/delete_jobs.c). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -297,8 +289,8 @@ static void begin_in_slots(struct request *req)
     delete_jobs_begin(req, &deletion->command, /* may_be_retry */ deletion->has_client_salt, reply_job_begun);
 }
 
-/* Runs when the consumers (registered readers of the change feed) were read. Records in the job those whose filters
- * exclude all its channels, and who therefore need not confirm its deletes. Then begins the job. */
+/* Runs when the consumers were read. Records in the job those whose filters exclude all its channels, and who therefore
+ * need not confirm its deletes. Then begins the job. */
 static void exclude_consumers_and_begin(struct request *req)
 {
     struct deletion *deletion = req->state;
@@ -317,8 +309,8 @@ static void begin_job(struct request *req)
     }
     complete_job_command(req, deletion->salt, &deletion->command);
 
-    /* Consumers are registered clients that keep copies of messages. A job's status shows whether the consumers that
-     * follow its channels have confirmed the deletes. It finds them by the channel id or prefix in the selector.
+    /* A job's status shows whether the consumers that follow its channels have confirmed the deletes. It finds them by
+     * the channel id or prefix in the selector.
      *
      * Some jobs drop that id or prefix when they end, because it can be personal data. Such a job must record
      * beforehand which consumers it does not concern, so the consumers are read first. */

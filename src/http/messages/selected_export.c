@@ -3,11 +3,8 @@
  * slot by slot, and within a slot by channel. Each line has a cursor, which continues the export after that line. The
  * last line has the totals of the whole export, so that clients detect an incomplete one.
  *
- * Terms: A selector (struct selection) chooses messages in many channels, by sender, channel and time. A slot is a
- * shard of the channels, with its own Raft log. A replica is a node's copy of a slot. To confirm a slot is to wait
- * until this node has applied everything that is committed there, so that the export has no message that was deleted
- * before. The walk (selection_walk.h) has the totals, and the place where the next query continues. The scope of a
- * cursor is a hash that ties it to one list. */
+ * To *confirm* a slot is to wait until this node has applied everything that is committed there, so that the export has
+ * no message that was deleted before. */
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"
 #include "http/messages/selector.h"

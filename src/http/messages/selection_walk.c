@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Remembers between two queries how far a count or an export has come (selection_walk.h).
- *
- * Terms: A selection chooses messages in many channels. A walk goes through them slot (shard) by slot, with several
- * queries in each. A seq is the number of a message in its channel. */
+/* Remembers between two queries how far a count or an export has come (selection_walk.h). */
 #include "http/messages/selection_walk.h"
 
 #include <string.h>

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses selectors (selector.h). A selector (struct selection) chooses messages in many channels, by sender, channel
- * and time. A mistake must never widen a selector, so empty values are refused, and so is a selector without a
- * condition, unless it has "all":true. */
+/* Parses selectors (selector.h). A mistake must never widen a selector, so empty values are refused, and so is a
+ * selector without a condition, unless it has "all":true. */
 #include "http/messages/selector.h"
 
 #include "base/utf8.h"

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/channels/{channel_type}/{channel_id}/messages: sends one message with one command, and replies when the
- * command is applied. message_input.c parses the message.
- *
- * Terms: A command is a write that goes through the Raft log. A seq is the number of a message in its channel. A
- * client_msg_no is an id that the sender gives a message, so that a retry stores it only once. An item (struct
- * message_input) is the parsed message, or the reason why it is invalid. */
+ * command is applied. message_input.c parses the message. */
 #include <string.h>
 
 #include "base/utf8.h"
@@ -141,7 +137,6 @@ static enum err start_append(struct request *req, struct send *send, struct why 
 {
     struct message_input *item = &send->item;
 
-    /* `original` has the timestamp, seq or import position, if the client has given one. */
     struct command_part part = {.channel = item->channel,
                                 .has_expected_last_seq = item->has_expected_last_seq,
                                 .expected_last_seq = item->expected_last_seq,

@@ -15,11 +15,8 @@
  * a wait. It is rebuilt from an encoded copy of the channels and positions (`packed`), and from the list of what the
  * request waits for (`interests`).
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. A position says how much of a channel a client
- * knows: its messages up to a seq, and its deletes and edits up to an index of the Raft log. An entry is one channel
- * of the request, and its reader (struct msg_reader) is that channel and position as an item of a query. A READ is a
- * call to the node that ends when the request's queries can be answered. A replica, a node's copy of a slot, is
- * current if it was up to date a moment ago. An interest is a channel whose next change wakes the request. */
+ * An "entry" here is one channel of the request. Its reader (struct msg_reader) is that channel and position as an item
+ * of a query. */
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"

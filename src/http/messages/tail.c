@@ -8,10 +8,8 @@
  * The id of an event is the position after it. Any node can continue from there as soon as it has applied that log
  * index. If this node cannot read its own store, another node runs the reads (stream_query.h).
  *
- * Terms: A seq is the number of a message in its channel. A position says how much of a channel a client knows: its
- * messages up to a seq, and its deletes and edits up to an index of the Raft log. A history is the life of a cluster
- * between two restores. A position with the history 0 is empty. A delete record is the stored description of one
- * delete. A `head` event reports the channel's first and last seq, and keeps the stream alive. */
+ * A position with the history 0 is empty. A `head` event reports the channel's first and last seq, and keeps the stream
+ * alive. */
 #include <inttypes.h>
 
 #include "http/messages/delete_reply.h"

@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks the token of a request against the roles of its route and against its channels (access.h). Also writes the
- * audit log and the access log.
- *
- * Terms: A channel is a named sequence of messages; its name is a type and an id. A grant is one role of a token,
- * for all channels or, if it is limited, for those of one type whose ids have a prefix. A selection is a set of
- * conditions on users, channels and time, by which a request chooses messages. The audit log records deletes and
- * admin requests; the access log records all requests. An exchange is the server's private state of a request. */
+ * audit log and the access log. */
 #include "http/request/access.h"
 
 #include <inttypes.h>
@@ -289,8 +284,7 @@ enum err access_check_again(struct request *req, struct why *why)
 
 /* ---- audit log ------------------------------------------------------------------------------- */
 
-/* Returns whether the request belongs in the audit log. That log has deletes, admin requests that change something,
- * and every denied admin request. With the option `audit_reads` it also has admin requests that only read. */
+/* Returns whether the request belongs in the audit log (see access_audit). */
 static bool is_audited(const struct request *req)
 {
     unsigned roles = req->route == NULL ? 0 : req->route->access & ROLES_ALL;

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Authentication and authorization. The route table states which roles allow a route, and where the
- * route names its channel. Without a tokens file, every request is allowed. Thread: the request's.
- *
- * Terms: A channel is a named sequence of messages; its name is a type and an id. A grant is one role of a token,
- * for all channels or, if it is limited, for those of one type whose ids have a prefix. A selection is a set of
- * conditions on users, channels and time, by which a request chooses messages. */
+ * route names its channel. Without a tokens file, every request is allowed. Thread: the request's. */
 #ifndef HTTP_ACCESS_H
 #define HTTP_ACCESS_H
 
@@ -16,9 +12,8 @@
 #include "http/request/tokens.h"
 #include "sys/thread.h"
 
-/* Flags of a route, combined with its roles (tokens.h). A token can be limited to some channels (a "limited token"). A
- * route without a channel in its path concerns all channels, so it refuses limited tokens, unless ACCESS_NO_CHANNEL or
- * ACCESS_IN_BODY is set. */
+/* Flags of a route, combined with its roles (tokens.h). A route without a channel in its path concerns all channels, so
+ * it refuses limited tokens, unless ACCESS_NO_CHANNEL or ACCESS_IN_BODY is set. */
 enum {
     ACCESS_OPEN = 32,       /* allowed without a token: health and public information */
     ACCESS_NO_CHANNEL = 64, /* the reply does not depend on channels */
@@ -64,13 +59,12 @@ MUST_USE enum err access_check_selection(struct request *req, const struct selec
 /* For a delete job that a limited token starts: sets selection->token_prefix to the channel prefix of the grant that
  * covers the selection.
  *
- * A job reports whether the consumers (named clients that follow changes) of its channels have seen its deletes. When
- * the job ends, it erases the channel names in its selection. The token's prefix remains, and still tells which
- * consumers are not concerned. A prefix that equals the selected channel id would preserve that name, so it is not
- * set. */
+ * A job reports whether the consumers of its channels have seen its deletes. When the job ends, it erases the channel
+ * names in its selection. The token's prefix remains, and still tells which consumers are not concerned. A prefix that
+ * equals the selected channel id would preserve that name, so it is not set. */
 void access_set_token_prefix(const struct request *req, struct selection *selection);
-/* Sets the operator of a delete (who ordered it, as the delete log shows) to the name of the caller's token, if
- * there is one. That overrides an operator named in the request, which cannot be trusted. */
+/* Sets the operator of a delete to the name of the caller's token, if there is one. That overrides an operator named in
+ * the request, which cannot be trusted. */
 void access_set_operator(const struct request *req, struct delete_origin *origin);
 /* Returns the roles (tokens.h) of the request's token, whatever the route; 0 if it has no valid token. The node must
  * have a tokens file. */

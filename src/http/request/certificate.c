@@ -1,13 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Collects the signatures for a certificate of erasure (certificate.h). Every node is asked to sign. Some may fail,
- * as long as the signers are a majority of each slot's voters.
- *
- * Terms: A certificate of erasure is a document in which nodes sign that deleted messages are purged, that is, gone
- * from all files. Each signer adds a statement. The delete record is the item of the delete log that describes a
- * delete. A slot is a shard of the channels, with its own Raft log. A call (struct node_call) is an asynchronous
- * operation that the node carries out for a request. A consumer is a client that follows the changes of many
- * channels under a name; its cursor says up to which log index it has processed each slot. A part (struct
- * certificate_part) is a statement with its signature. */
+ * as long as the signers are a majority of each slot's voters. */
 #include "http/request/certificate.h"
 
 #include <stdlib.h>
@@ -56,7 +49,6 @@ static bool decode_valid_statement(struct request *req, const struct node_call *
     return statement->slots_count > 0 && has_one_subject && certificate_is_signed(ret);
 }
 
-/* Orders the parts by node id, for qsort. */
 static int compare_parts(const void *a, const void *b)
 {
     const struct certificate_part *one = a, *two = b;

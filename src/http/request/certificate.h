@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Issues the certificate of erasure for a delete or a delete job (src/certificate). Thread: the request's.
- *
- * Terms: A certificate of erasure is a document in which nodes sign that deleted messages are purged, that is, gone
- * from all files. Each signer adds a statement. The delete record is the item of the delete log that describes a
- * delete. A delete job deletes messages in many channels, and goes on after its request was answered. */
+/* Issues the certificate of erasure for a delete or a delete job (src/certificate). Thread: the request's. */
 #ifndef HTTP_REQUEST_CERTIFICATE_H
 #define HTTP_REQUEST_CERTIFICATE_H
 

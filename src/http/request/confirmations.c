@@ -1,12 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out which consumers have confirmed that they have processed a delete, or all deletes of a background delete
- * job. The status and the certificate of a delete report this (confirmations.h).
+/* Finds out which consumers have confirmed a delete or a delete job (confirmations.h).
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
- * log. A consumer is a client that follows the changes of many channels under a name; its cursor says up to which
- * log index it has processed each slot. A call (struct node_call) is an asynchronous operation that the node carries
- * out for a request. A consumer has confirmed a delete once its stored cursor has reached the log index of the
- * delete. Slot 0 stores all consumers. */
+ * A consumer has confirmed a delete once its stored cursor has reached the log index of the delete. Slot 0 stores all
+ * consumers. */
 #include "http/request/confirmations.h"
 
 #include <string.h>
@@ -37,8 +33,8 @@ void confirmations_read_consumers(struct request *req, request_handler *next)
     request_wait_calls(req, &req->call, 1, next);
 }
 
-/* Returns whether the consumer has confirmed the deletes in all their slots. history is the id from node_history,
- * which changes with each restore of a backup; a cursor from before a restore confirms nothing. */
+/* Returns whether the consumer has confirmed the deletes in all their slots. history is the id from node_history; a
+ * cursor from before a restore confirms nothing. */
 static bool has_confirmed(const struct consumer *consumer, uint64_t history, const struct confirmable *deletes)
 {
     for (uint32_t i = 0; i < deletes->slots_count; i++)

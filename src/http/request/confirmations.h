@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out which consumers (named readers of the feed) have confirmed that they processed a delete, or all deletes
- * of a job. The status and the certificate of a delete report this. Thread: the request's.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
- * log. A consumer is a client that follows the changes of many channels under a name; its cursor says up to which
- * log index it has processed each slot. A delete job deletes messages in many channels, and goes on after its
- * request was answered. */
+/* Finds out which consumers have confirmed that they processed a delete, or all deletes of a job. The status and the
+ * certificate of a delete report this. Thread: the request's. */
 #ifndef HTTP_CONFIRMATIONS_H
 #define HTTP_CONFIRMATIONS_H
 

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The HTTP API returns long lists in pages. A page comes with a cursor, a string that the client sends back to get the
- * next page. This file encodes and decodes cursors (cursor.h). A cursor is base64url of: u8 version, le64 scope, the
- * position in the list (some varints, and a name with its length), and le32 CRC-32C.
- *
- * Terms: The scope is a hash that ties a cursor to one list. A selection is a set of conditions on users, channels and
- * time, by which a request chooses messages. */
+/* Encodes and decodes the cursors of paged lists (cursor.h). A cursor is base64url of: u8 version, le64 scope, the
+ * position in the list (some varints, and a name with its length), and le32 CRC-32C. */
 #include "http/request/cursor.h"
 
 #include "base/crc.h"

@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Deletes ranges of messages from a channel (delete_parts.h). A large delete must not hold up other requests, so
- * this file sends it as a series of commands with pauses between them, and adds up their results.
- *
- * Terms: A seq is the number of a message in its channel. A slot is a shard of the channels. A command is one change
- * to a slot, which goes through the slot's Raft log. A call (struct node_call) is an asynchronous operation that the
- * node carries out for a request. A part is one command of the series. The delete log is the durable record of all
- * deletes. */
+ * this file sends it as a series of commands with pauses between them, and adds up their results. */
 #include "http/request/delete_parts.h"
 
 #include <inttypes.h>
@@ -149,7 +144,6 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     if (size > 0)
         memcpy(parts->remaining, parts->ranges, size);
 
-    /* The origin tells the delete log which request and which operator have ordered the delete. */
     parts->origin.request_id = bytes_of_string(req->id);
     access_set_operator(req, &parts->origin);
 

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Deletes ranges of a request's channel. A long delete is split into several commands ("parts"), with pauses between
  * them, so that other requests can run. A command has at most HTTP_DELETED_AT_ONCE ranges. The slot may stop
- * before the end of these ranges (src/msg/apply/delete.c); the next command then has the rest.
- *
- * Terms: A seq is the number of a message in its channel. A command is one change to a slot, which goes through the
- * slot's Raft log. */
+ * before the end of these ranges (src/msg/apply/delete.c); the next command then has the rest. */
 #ifndef HTTP_DELETE_PARTS_H
 #define HTTP_DELETE_PARTS_H
 

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the parts of replies that tell of a legal hold (held.h).
- *
- * Terms: A legal hold is a named rule that forbids deleting or editing the messages of some channels. A problem is
- * the JSON body of an error reply (RFC 9457). */
+/* Writes the parts of replies that tell of a legal hold (held.h). */
 #include "http/request/held.h"
 
 #include "http/request/access.h"

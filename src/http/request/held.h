@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tells a caller about a legal hold. Every caller may learn that a channel is held, but only an admin learns the
- * name of the hold. Thread: the request's.
- *
- * Terms: A legal hold is a named rule that forbids deleting or editing the messages of some channels. */
+ * name of the hold. Thread: the request's. */
 #ifndef HTTP_HELD_H
 #define HTTP_HELD_H
 

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses JSON request bodies and reads their members, with errors that name the member (json_fields.h).
  *
- * Terms: A member is a key of a JSON object with its value. The object to read from may be NULL, for a request
- * without a body. If a member is absent, its function returns OK and leaves *ret unchanged. */
+ * The object to read from may be NULL, for a request without a body. */
 #include "http/request/json_fields.h"
 
 #include <inttypes.h>

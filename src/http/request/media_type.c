@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the headers Accept and Content-Type (media_type.h).
- *
- * Terms: A media range is an item of Accept: a media type, which may have wildcards. Its quality (the parameter q)
- * says how much the client prefers it. */
+/* Parses the headers Accept and Content-Type (media_type.h). */
 #include "http/request/media_type.h"
 
 #include <string.h>

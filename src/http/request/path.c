@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Splits a request target into path segments and query, and decodes percent escapes (path.h).
- *
- * Terms: The target is the path and query in the request line. A segment is the text between two slashes of the
- * path. */
+/* Splits a request target into path segments and query, and decodes percent escapes (path.h). */
 #include "http/request/path.h"
 #include "text/number.h"
 

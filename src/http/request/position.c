@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts positions to and from the opaque strings that clients get (position.h). A position says how much of a
- * channel a client knows. The client sends it back to ask what has changed since.
+/* Converts positions to and from the opaque strings that clients get (position.h).
  *
  * Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq,
  * scan_index and seen_index unless all three are 0, and le32 CRC-32C.
  *
- * Terms: The history is an id of the cluster that changes with each restore of a backup. A seq is the number of a
- * message in its channel. The client has the messages up to `seq`, and the deletes and edits up to the log index
- * `index`. If the changes do not fit into one reply, the three optional fields say where to continue
- * (msg/changes.h). */
+ * The client has the messages up to `seq`, and the deletes and edits up to the log index `index`. If the changes do not
+ * fit into one reply, the three optional fields say where to continue (msg/changes.h). */
 #include "http/request/position.h"
 
 #include "base/crc.h"
@@ -67,7 +64,6 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
     uint32_t hash = reader_le32(&reader);
     position.index = reader_varint(&reader);
     position.seq = reader_varint(&reader);
-    /* The last three fields are optional: they are left out if all are 0. */
     bool has_optional_fields = reader_left(&reader) > 0;
     if (has_optional_fields) {
         position.scan_seq = reader_varint(&reader);

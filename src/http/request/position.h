@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes the position of a reader (msg/changes.h) as an opaque string: base64url of its numbers, a short hash of
  * the channel and a checksum. The string does not contain the channel's name. It is not signed, because a forged
- * position harms only the client that made it. Thread: any.
- *
- * Terms: A position says how much of a channel a client knows, so that it can ask for later changes. The history is
- * an id of the cluster that changes with each restore of a backup. */
+ * position harms only the client that made it. Thread: any. */
 #ifndef HTTP_POSITION_H
 #define HTTP_POSITION_H
 

@@ -1,11 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the parameters with which an HTTP client says how fresh the data of a read must be, and waits until the data
- * is that fresh (read_options.h).
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
- * log. A READ call waits until this node's store is up to date, or lets another node answer the request's queries. A
- * linearizable read sees every write that was complete when it began; a local read may be stale. `min_index` is a
- * log index that the slot must have applied before the read. */
+/* Parses the parameters that say how fresh a read must be, and waits until the data is that fresh (read_options.h). */
 #include "http/request/read_options.h"
 
 #include "text/jwrite.h"
@@ -59,8 +53,7 @@ static void start_slice(struct request *req, struct read_options *options)
     request_wait_calls(req, call, 1, slice_done);
 }
 
-/* Runs when a READ call has ended. A read that waits for `min_index` is split into short calls ("slices"), so that it
- * notices a shutdown between them. If only the slice has timed out, this function starts the next one. Any other
+/* Runs when a READ call has ended. If only the slice has timed out, this function starts the next one. Any other
  * result, good or bad, ends the read and goes to the caller's handler, options->on_done. */
 static void slice_done(struct request *req)
 {

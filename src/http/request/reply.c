@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Maps errors to HTTP statuses, and writes replies and problem bodies into the request (reply.h). The server sends
- * them when the handler has returned.
- *
- * Terms: A handler is one step of a request: it sets the reply, or names the next handler and what to wait for. A
- * call (struct node_call) is an asynchronous operation that the node carries out for a request. A problem is the
- * JSON body of an error reply (RFC 9457). An error of the kind ERR_KIND_BROKEN is a fault of the server's hardware
- * or software. The slug of an error is its stable name. */
+ * them when the handler has returned. */
 #include "http/request/reply.h"
 
 #include <stdio.h>
@@ -287,7 +282,7 @@ void reply_call_error(struct request *req, const struct node_call *call)
 {
     assert(call->err != OK);
 
-    /* Retry-After is in whole seconds. Round up, so that the client does not come back too early. */
+    /* Round up to whole seconds, so that the client does not come back too early. */
     if (call->retry_after_ms > 0) {
         enum { SECONDS_TEXT_SIZE = 16 };
         char *text = arena_alloc(&req->arena, SECONDS_TEXT_SIZE);

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes replies: the HTTP status of every error, error bodies ("problems", RFC 9457), and common headers. Bodies are
- * written into req->out. Thread: the request's.
- *
- * Terms: A handler is one step of a request: it sets the reply, or names the next handler and what to wait for. A
- * call (struct node_call) is an asynchronous operation that the node carries out for a request. */
+/* Writes replies: the HTTP status of every error, problems (the error bodies of RFC 9457), and common headers. Bodies
+ * are written into req->out. Thread: the request's. */
 #ifndef HTTP_REPLY_H
 #define HTTP_REPLY_H
 

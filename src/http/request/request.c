@@ -1,14 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prepares calls of the node for handlers, and records in the exchange what a handler waits for (request.h). The
- * waiting itself is done by server/suspend.c.
- *
- * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
- * sets the reply, or names the next handler and what to wait for. A call (struct node_call) is an asynchronous
- * operation that the node carries out for a request. A READ call waits until this node's store is up to date, or
- * lets another node answer the request's queries. A reader is a request that may stay open for long: a long poll or
- * a stream. A stream is a reply of unknown length; its function `more` writes one part at a time. A worker is a
- * thread for slow handlers; the disk-read threads are the workers that may wait for the disk. A turn is one
- * iteration of an event loop. */
+ * waiting itself is done by server/suspend.c. */
 #include "http/request/request.h"
 
 #include <string.h>

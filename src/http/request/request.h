@@ -3,16 +3,9 @@
  * and is reused for the next request, with its arena and buffers, so that a request needs no allocation of its own.
  *
  * Before a handler returns, it either sets a reply (reply.h), or uses one of the request_wait functions, which name the
- * next handler to run. Most handlers wait for calls. A call (struct node_call) is an asynchronous operation that the
- * node carries out, such as a COMMAND for a slot's Raft log, or a READ, which waits until the store is up to date. Work
- * that would hold up the event loop runs on a worker thread: handlers of large bodies in one pool, and handlers that
- * may wait for the disk in another (the "disk-read threads").
+ * next handler to run. Most handlers wait for calls.
  *
- * Thread: one at a time: the connection's event loop, or the worker that runs the current handler.
- *
- * Terms: A channel is a named sequence of messages; its name is a type and an id. A slot is a shard of the channels,
- * with its own Raft log. A log index is the number of an entry in that log. A reader is a request that may stay open
- * for long: a long poll or a stream. A stream is a reply of unknown length, which is written one part at a time. */
+ * Thread: one at a time: the connection's event loop, or the worker that runs the current handler. */
 #ifndef HTTP_REQUEST_H
 #define HTTP_REQUEST_H
 
@@ -187,7 +180,7 @@ void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *
  * already polled for two seconds. */
 bool request_poll_again(struct request *req, request_handler *next);
 
-/* An "interest": a channel or slot whose next change a reader waits for. */
+/* An *interest*: a channel or slot whose next change a reader waits for. */
 struct request_interest {
     uint32_t slot;
     uint64_t channel; /* channel_hash; 0: any entry of the slot */
@@ -219,8 +212,7 @@ bool request_lacks_memory(const struct request *req);
 uint64_t request_memory_of_others(const struct request *req);
 /* Frees the body, so that a request that waits for a long time does not hold its memory. */
 void request_free_body(struct request *req);
-/* Counts the request as a reader (a long poll or a stream) until it ends.
- * Errors: ERR_BUSY  the limit on readers is reached */
+/* Counts the request as a reader until it ends. Errors: ERR_BUSY the limit on readers is reached */
 MUST_USE enum err request_admit_reader(struct request *req, struct why *why);
 /* Finishes a handler with a reply of unknown length. `more` is called whenever the client can take
  * more data; it writes into req->out, which is then empty. state is in the request's arena. */

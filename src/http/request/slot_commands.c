@@ -3,10 +3,7 @@
  * slot needs its own copy of the command. To limit the memory for these copies, the command is sent to one group of
  * slots at a time.
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. A command is one change to a slot, which goes
- * through the slot's Raft log. A call (struct node_call) is an asynchronous operation that the node carries out for
- * a request. A group is the slots that get the command at the same time, not a Raft group. A slot of the group is
- * pending until it has applied the command. */
+ * A group here is the slots that get the command at the same time, not a Raft group. */
 #include "http/request/slot_commands.h"
 
 #include "http/request/reply.h"
@@ -118,8 +115,7 @@ static void send_to_pending(struct request *req)
     request_wait_calls(req, state->calls, state->pending_count, group_done);
 }
 
-/* Sends the command to the next group of slots. If all slots are done, continues the request with on_done, the callback
- * that was passed to slot_commands_send. */
+/* Sends the command to the next group of slots. If all slots are done, continues the request with on_done. */
 static void send_group(struct request *req)
 {
     struct slot_commands *state = req->state;

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends one command to every slot, a batch of slots at a time. Thread: the request's.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A command is one change to a slot, which goes
- * through the slot's Raft log. */
+/* Sends one command to every slot, a group of slots at a time. Thread: the request's. */
 #ifndef HTTP_SLOT_COMMANDS_H
 #define HTTP_SLOT_COMMANDS_H
 

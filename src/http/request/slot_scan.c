@@ -1,11 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds one page of an HTTP list whose items are spread over several slots (slot_scan.h). Goes through the slots in
- * order until the page is full. The route supplies callbacks that query a slot and write its items.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A READ call waits until this node's store is up
- * to date, or lets another node answer the request's queries. A scan builds one page of the list. A group is the
- * slots whose calls run at the same time, not a Raft group. To visit a slot is to add its next items to the page;
- * scan->slot is the slot being visited. */
+/* Builds one page of a list that spans several slots (slot_scan.h). */
 #include "http/request/slot_scan.h"
 
 #include <string.h>
@@ -148,7 +142,7 @@ void slot_scan_start(struct request *req)
     }
 
     memset(scan->queries, 0, count * sizeof(*scan->queries));
-    /* Visiting a slot may wait for the disk. is_long moves the request's next handlers off the event loop. */
+    /* Visiting a slot may wait for the disk. */
     req->is_long = true;
     scan->group_start = scan->slot;
     scan->group_end = scan->slot + count;

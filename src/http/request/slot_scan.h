@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds one page of a list that spans several slots. Starts READ calls for several slots (a "group", not a Raft group)
  * at a time, and then reads the slots in order, a limited number of items at a time, until the page is full. The caller
- * allocates struct slot_scan in the request's arena, and supplies the callbacks.
- *
- * Terms: A slot is a shard of the channels, with its own Raft log. A READ call waits until this node's store is up
- * to date, or lets another node answer the request's queries. */
+ * allocates struct slot_scan in the request's arena, and supplies the callbacks. */
 #ifndef HTTP_SLOT_SCAN_H
 #define HTTP_SLOT_SCAN_H
 

@@ -1,11 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fetches the data for the next part of a streamed HTTP reply. Normally the queries run directly on this node's store.
- * If the data there is missing or may be out of date, they go through a READ call.
- *
- * Terms: A stream is a reply of unknown length; its function `more` writes one part at a time. A READ call waits
- * until this node's store is up to date, or lets another node answer the request's queries. A replica is this node's
- * copy of a slot (a shard of the channels). It is current if it was up to date a moment ago. `reader` is the state
- * of the stream's queries. An exchange is a request together with the server's state for it. */
+/* Fetches the data for the next part of a stream (stream_query.h). */
 #include "http/request/stream_query.h"
 
 #include "http/request/internal/exchange.h"

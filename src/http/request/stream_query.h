@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the next part of a stream from this node's store, without a call. If this node cannot read
  * its store, each part is read with a READ call, which another node answers. If its replica is not current
- * (node_is_current), a READ call first brings it up to date, or fails.
- *
- * Terms: A stream is a reply of unknown length; its function `more` writes one part at a time. A READ call waits
- * until this node's store is up to date, or lets another node answer the request's queries. */
+ * (node_is_current), a READ call first brings it up to date, or fails. */
 #ifndef HTTP_STREAM_QUERY_H
 #define HTTP_STREAM_QUERY_H
 

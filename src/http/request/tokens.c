@@ -1,13 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Clients authenticate with bearer tokens. The server's tokens file lists the valid tokens and what each may do. This
- * module parses that file, looks up tokens, and generates new ones (tokens.h).
+/* Parses the tokens file, looks up tokens, and generates new ones (tokens.h).
  *
  * Generated tokens are 256 random bits, so they need no slow password hash. A plain SHA-256 keeps the lookup in every
- * request fast. Tokens chosen by a user must have at least 16 bytes.
- *
- * Terms: A grant is one role of a token, for all channels or, if it is limited, for those of one type whose ids have
- * a prefix. A line of the file has a name, a list of grants, and the hash of a secret, which is the token that
- * clients send. A name can have several lines, so that its secret can be replaced. */
+ * request fast. Tokens chosen by a user must have at least 16 bytes. */
 #include "http/request/tokens.h"
 
 #include <gnutls/crypto.h>
@@ -121,7 +116,6 @@ static struct bytes take_word(struct token_line *line)
     return word;
 }
 
-/* Returns whether text is allowed as the name of a token. */
 static bool is_valid_name(struct bytes text)
 {
     if (text.len == 0 || text.len > TOKEN_NAME_MAX_BYTES)

@@ -40,7 +40,7 @@ enum {
     TOKEN_TEXT_SIZE = 64 /* size of a generated token, including its NUL */
 };
 
-/* One role, for all channels or for those whose id has a prefix. */
+/* A *grant*: one role of a token, for all channels or for those whose id has a prefix. */
 struct token_grant {
     uint8_t role;
     bool is_limited; /* applies only to channels with this type and prefix */

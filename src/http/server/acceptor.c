@@ -2,12 +2,9 @@
 /* Accepts the HTTP server's new connections. Only the first event loop listens. It passes each connection to the loop
  * that has the fewest connections.
  *
- * A connection above the limit on connections is still accepted, but into the "lobby", where it can send the headers of
- * one request, such as a health check. While the lobby of a listener is full (places.h), or after accept() has failed
- * for lack of descriptors or memory, the loop stops listening for a moment, and new clients wait in the kernel's queue.
- *
- * Terms: A listener is a listening socket: the main one, or the one for admins. Each open connection occupies one of a
- * limited number of places, in the lobby or outside it. A turn is one iteration of an event loop. */
+ * A connection above the limit is still accepted, but into the lobby (places.h). While the lobby of a listener is full,
+ * or after accept() has failed for lack of descriptors or memory, the loop stops listening for a moment, and new
+ * clients wait in the kernel's queue. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -50,7 +47,7 @@ static void watch_listeners(struct loop *loop, bool watch)
 }
 
 /* Returns whether the listener may accept another connection. Any new connection may end up in the lobby, so the lobby
- * must have room. If it has none, sets listener->is_full. That asks the thread that next frees a place (places_leave)
+ * must have room. If it has none, sets listener->is_full. That asks the thread that next frees capacity (places_leave)
  * to wake the accepting loop. */
 static bool can_accept(struct http *http, int listener_index)
 {
@@ -58,7 +55,7 @@ static bool can_accept(struct http *http, int listener_index)
     if (!places_lobby_is_full(http, listener_index))
         return true;
 
-    /* Another thread may have freed a place just before the flag was set, and would then wake nobody. So check the
+    /* Another thread may have left the lobby just before the flag was set, and would then wake nobody. So check the
      * lobby once more after setting it. */
     atomic_store(&listener->is_full, true);
     if (places_lobby_is_full(http, listener_index))

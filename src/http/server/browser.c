@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Protects against cross-site requests. Any web page can make a browser send requests to a node, and a node that
- * requires no access tokens would obey them. browser.h has the rules by which such requests are refused.
- *
- * Terms: An origin is the scheme, host and port of a web page. In DNS rebinding, an attacker points the name of a
- * page at the node, so that both have the same origin. An authority is "host:port". */
+/* Protects against cross-site requests, by the rules of browser.h. */
 #include "http/server/browser.h"
 
 #include <arpa/inet.h>

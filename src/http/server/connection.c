@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The connections of an event loop. Opens and frees them in the callbacks of libmicrohttpd ("the library"), enforces
- * their deadlines, and closes some to make room for new ones (places.h).
- *
- * Terms: An exchange is a request together with the server's state for it. A reader is a request that may stay open
- * for long: a long poll or a stream. The number of connections is limited: each one occupies a place. A connection
- * above the limit gets a place in the lobby, where it can send the headers of one request. An operator is a caller with
- * the role `admin` or `metrics`. An idle connection waits for its next request. A daemon is one instance of the
- * library. The acceptor accepts new sockets, and gives each a place. */
+/* The connections of an event loop. Opens and frees them in the callbacks of the library, enforces their deadlines, and
+ * closes some to make room for new ones (places.h). */
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -29,7 +23,7 @@ void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t ti
     struct connection *connection = connection_of(ex);
 
     /* Add the time that the slowest allowed client would need for these bytes: at 1 KiB/s, 2 KiB add two seconds. The
-     * minimum speed is higher while all places are in use, so that slow clients make room sooner. */
+     * minimum speed is higher while all capacity is in use, so that slow clients make room sooner. */
     bool is_full = places_are_full(connection->loop->http, connection->exchange.listener);
     uint64_t min_bytes_per_s = is_full ? HTTP_MIN_BYTES_PER_S_FULL : HTTP_MIN_BYTES_PER_S;
     uint64_t earned_ms = bytes * 1000 / min_bytes_per_s;
@@ -54,8 +48,8 @@ void connection_become_idle(struct connection *connection)
 {
     struct loop *loop = connection->loop;
 
-    /* The list of idle connections serves to free a place for a new client. Connections in the lobby and those in an
-     * operator's place do not belong there: they are closed after one request. */
+    /* The list of idle connections serves to free capacity for a new client. Connections in the lobby and those in the
+     * capacity for operators do not belong there: they are closed after one request. */
     if (connection->place.kind != PLACE_CLIENT)
         return;
     /* A connection leaves the list when the headers of a request are complete. If the request has ended before that, it
@@ -74,7 +68,7 @@ static void remove_from_lobby(struct connection *connection)
     connection->loop->lobbies[connection->place.listener].count--;
 }
 
-/* Frees the connection's place and shuts down its socket. The library notices this in its next run, and frees the
+/* Frees the connection's capacity and shuts down its socket. The library notices this in its next run, and frees the
  * connection. */
 static void disconnect(struct connection *connection)
 {
@@ -102,8 +96,8 @@ void connection_evict_idle(struct loop *loop)
     }
 }
 
-/* Lets `connection` leave the lobby although no place is free: closes the longest idle connection whose place it can
- * use, and gives it that place. Returns false if there is none. */
+/* Lets `connection` leave the lobby although no capacity is free: closes the longest idle connection whose capacity it
+ * can use, and takes that over. Returns false if there is none. */
 static bool replace_idle(struct connection *connection)
 {
     struct loop *loop = connection->loop;
@@ -114,8 +108,8 @@ static bool replace_idle(struct connection *connection)
         if (loop->now_ms < idle->idle_since_ms + HTTP_MIN_IDLE_MS)
             return false;
         if (places_can_swap(loop->http, &connection->place, &idle->place)) {
-            /* Take a place beyond the limit, and then free the idle one. In the opposite order, another thread could
-             * take the freed place. */
+            /* Go beyond the limit, and then close the idle connection. In the opposite order, another thread could take
+             * the freed capacity. */
             places_force(loop->http, &connection->place);
             disconnect(idle);
             return true;
@@ -124,7 +118,7 @@ static bool replace_idle(struct connection *connection)
     return false;
 }
 
-/* Logs, and counts for the metrics, that a connection in the lobby got no place. */
+/* Logs, and counts for the metrics, that a connection in the lobby got no capacity. */
 static void report_refusal(const struct connection *connection)
 {
     log_every(1000, LOG_LEVEL_WARN, "http", "too many connections, refused a new one", "client=%s", connection->remote);
@@ -136,8 +130,8 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
     struct http *http = connection->loop->http;
     const struct exchange *ex = &connection->exchange;
 
-    /* Try an ordinary client's place first. If there is none, an operator can use one of the places reserved for
-     * operators. The last resort is to close an idle connection, and take its place. */
+    /* Try the capacity for clients first. If none is free, an operator can use that for operators. The last resort is
+     * to close an idle connection. */
     bool has_place = places_move(http, &connection->place, PLACE_CLIENT);
     if (!has_place && request_is_health_check(&ex->req)) /* it is answered from the lobby */
         return OK;
@@ -299,8 +293,8 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->loop = loop;
     connection->fd = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 
-    /* The library knows only the socket, and not the place and the daemon that were chosen for it. connection_add has
-     * saved these two in the list loop->opening, so look them up by the fd. */
+    /* The library knows only the socket, and not the capacity and the daemon that were chosen for it. connection_add
+     * has saved these two in the list loop->opening, so look them up by the fd. */
     struct accepted *accepted = remove_from_opening(loop, connection->fd);
     assert(accepted != NULL); /* the library has no listener of its own */
     connection->exchange.address = accepted->place.address;
@@ -356,7 +350,7 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
 
     exchange_done(&connection->exchange);
 
-    /* If the server itself has ended the connection (is_closing), disconnect() has already released its place. */
+    /* If the server itself has ended the connection (is_closing), disconnect() has already released its capacity. */
     if (!connection->is_closing)
         acceptor_release(loop, &connection->place);
 

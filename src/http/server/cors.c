@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Chooses the CORS headers of a reply from the request's Origin and `http.cors_origins` (cors.h).
- *
- * Terms: An origin is the scheme, host and port of a web page. CORS headers tell a browser which other origins may
- * use this server. */
+/* Chooses the CORS headers of a reply from the request's Origin and `http.cors_origins` (cors.h). */
 #include "http/server/cors.h"
 
 #include <stdlib.h>
@@ -72,9 +69,7 @@ uint32_t cors_headers(const struct cors *cors, const struct request *req, struct
         return count;
     ret[count++] = (struct cors_header){"Access-Control-Allow-Origin", origin};
 
-    /* Before some cross-origin requests, a browser asks what it may send. This "preflight" is an OPTIONS request with
-     * the header Access-Control-Request-Method. The server answers OPTIONS without a route, with status 204 and the
-     * path's methods in `allow`. */
+    /* The server answers a preflight (OPTIONS) without a route, with status 204 and the path's methods in `allow`. */
     bool is_options_reply = req->status == 204 && req->route == NULL && exchange_of(req)->allow != NULL;
     bool is_preflight = is_options_reply && req->headers.has_preflight_method;
     if (!is_preflight) {

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The instances of libmicrohttpd ("daemons") of one event loop.
+/* The daemons of one event loop.
  *
  * To resume one connection, a daemon scans all its suspended connections. Every request that sends a message is
  * suspended and resumed once, and all waiting readers stay suspended, so one large daemon would be slow. Each daemon
  * therefore gets at most HTTP_DAEMON_CONNECTIONS connections, and a loop runs only the daemons that have work.
  *
  * The first daemon is registered directly in the loop's epoll descriptor, which saves a second epoll_wait. While
- * there are no others, it runs in every turn.
- *
- * Terms: A turn is one iteration of an event loop. A daemon is scheduled if it is in loop->scheduled_daemons, so that
- * daemons_run will run it. */
+ * there are no others, it runs in every turn. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

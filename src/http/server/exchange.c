@@ -3,16 +3,7 @@
  *
  * The stages are NEW (the headers were read), then BODY, then WAITING each time that a handler waits, then REPLIED.
  * After an error, DISCARD takes the place of BODY: the body is still read, so that the client sees the reply. During
- * long work on another thread (worker.c), the stage is ON_WORKER and the connection is suspended.
- *
- * Terms: An exchange is a request together with the server's state for it. The head of a request is its request line
- * and headers. A handler is one step of a request: it sets the reply, or names the next handler and what to wait
- * for. A call (struct node_call) is an asynchronous operation that the node carries out for a request. A reader is a
- * request that may stay open for long: a long poll or a stream. A place is a connection's unit in the limits on
- * connections (places.h). A connection above the limit gets a place in the lobby, where it can send the headers of
- * one request. An operator is a caller with the role `admin` or `metrics`. req.refusal is the error with which the
- * server itself refuses a request. The leader of a slot (a shard of the channels) is the node that orders its
- * writes. */
+ * long work on another thread (worker.c), the stage is ON_WORKER and the connection is suspended. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -77,7 +68,7 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
         stats_add(&stats->failed[reply_public_error(req->err)], 1);
     stats_add(&stats->unauthorized, req->status == 401);
     stats_add(&stats->forbidden, req->status == 403);
-    /* The latency of a reader (a long poll or a stream) is not measured: it waits as long as the client wants. */
+    /* The latency of a reader is not measured: it waits as long as the client wants. */
     if (req->route != NULL && req->route->operation != STATS_OTHER && !req->is_reader)
         stats_observe(&stats->latencies[req->route->operation], now_us - req->started_us);
 }
@@ -206,12 +197,13 @@ static enum caller_kind classify_caller(struct request *req)
     return (roles & operator_roles) != 0 ? CALLER_OPERATOR : CALLER_CLIENT;
 }
 
-/* Reads the head, finds the route, and checks the request against it. Errors are described in req.refusal_why. */
+/* Reads the header block, finds the route, and checks the request against it. Errors are described in
+ * req.refusal_why. */
 static enum err check_head(struct exchange *ex, const char *method, const char *version)
 {
     struct request *req = &ex->req;
     enum err err = head_read(ex, method, version, &req->refusal_why);
-    request_set_id(req); /* the reply to a malformed head needs an id too */
+    request_set_id(req); /* the reply to a malformed header block needs an id too */
     if (err != OK) {
         ex->must_close = true; /* it is unknown where the next request begins */
         /* Some routes have their own format for errors, so try to find the route all the same. */
@@ -219,8 +211,8 @@ static enum err check_head(struct exchange *ex, const char *method, const char *
         return err;
     }
 
-    /* The head is valid HTTP. Now apply the rules of the API: find the route, check access, and parse the path and the
-     * query. Finally, browser_check refuses cross-site requests from web pages. */
+    /* The header block is valid HTTP. Now apply the rules of the API: find the route, check access, and parse the path
+     * and the query. Finally, browser_check refuses cross-site requests from web pages. */
     err = request_read_head(req, method, &req->refusal_why);
     if (err != OK)
         return err;
@@ -233,7 +225,7 @@ static enum err admit(struct exchange *ex)
 {
     struct request *req = &ex->req;
     if (connection_of(ex)->place.kind == PLACE_LOBBY) {
-        /* Serving the request needs a place outside the lobby. This fails if none is free. */
+        /* Serving the request needs capacity outside the lobby. This fails if none is free. */
         enum err err = connection_leave_lobby(connection_of(ex), &req->refusal_why);
         if (err != OK)
             return err;
@@ -244,7 +236,7 @@ static enum err admit(struct exchange *ex)
     if (req->route != NULL && req->route->needs_queue_space && node_refuses_command(req->http->node))
         return why_set(&req->refusal_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
 
-    /* Now that the caller is known, the budget can be asked for the memory that the head has taken. */
+    /* Now that the caller is known, the budget can be asked for the memory that the header block has taken. */
     budget_reserve(&ex->budget, 0);
     return budget_check(&ex->budget, &req->refusal_why);
 }
@@ -273,15 +265,15 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
         return MHD_NO; /* the client could not receive the reply */
     connection_end_idle(connection);
 
-    /* Classify the caller even if the head is refused: the memory of the error reply counts against the limit for that
-     * kind of caller. */
+    /* Classify the caller even if the header block is refused: the memory of the error reply counts against the limit
+     * for that kind of caller. */
     enum err err = check_head(ex, method, version);
     ex->caller_kind = classify_caller(&ex->req);
     ex->stage = REQUEST_BODY;
     if (err == OK)
         err = admit(ex);
-    /* A connection above the normal limit uses a spare place: in the lobby, or one reserved for operators. Close it
-     * after this one request, to free that place for others. */
+    /* A connection above the normal limit uses spare capacity: the lobby, or that for operators. Close it after this
+     * one request, to free that for others. */
     ex->must_close |= connection->place.kind != PLACE_CLIENT;
 
     ex->req.refusal = err;
@@ -401,7 +393,7 @@ static enum MHD_Result on_body_end(struct exchange *ex)
     if (ex->stage == REQUEST_DISCARD)
         return run_handler(ex, reply_with_refusal);
 
-    /* Only OPTIONS passes the checks of the head without a route. */
+    /* Only OPTIONS passes the checks of the header block without a route. */
     if (ex->req.route == NULL)
         return run_handler(ex, reply_to_options);
 
@@ -410,9 +402,9 @@ static enum MHD_Result on_body_end(struct exchange *ex)
     return run_handler(ex, ex->req.refusal == OK ? ex->req.route->run : reply_with_refusal);
 }
 
-/* The library calls this when the head has arrived, for each piece of the body, at the end of the body, and each
- * time that the connection is resumed. Setting *data_len to 0 tells it that the piece was consumed. Returning MHD_NO
- * closes the connection. */
+/* The library calls this when the header block has arrived, for each piece of the body, at the end of the body, and
+ * each time that the connection is resumed. Setting *data_len to 0 tells it that the piece was consumed. Returning
+ * MHD_NO closes the connection. */
 enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, const char *url, const char *method,
                                     const char *version, const char *data, size_t *data_len, void **request_context)
 {

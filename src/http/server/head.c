@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and checks the head of a request: its request line and headers (head.h).
+/* Reads and checks a request's header block (head.h).
  *
  * libmicrohttpd 1.0 refuses folded lines, NULs and line ends other than CR LF. An older version (an "old library")
  * accepts these faults, and hides them by stripping them from the names and values. Two checks reveal them:
  *
- * 1. The head must have the size that its names and values would have in the usual form, "Name: value" CR LF.
- * 2. Two faults can cancel out in that sum. But the strings point into the received head, so their addresses must also
- *    be spaced as in the usual form. The addresses are only compared, never used to read memory. */
+ * 1. The header block must have the size that its names and values would have in the usual form, "Name: value" CR LF.
+ * 2. Two faults can cancel out in that sum. But the strings point into the received header block, so their addresses
+ *    must also be spaced as in the usual form. The addresses are only compared, never used to read memory. */
 #include "http/server/head.h"
 
 #include <microhttpd.h>
@@ -19,7 +19,7 @@
 #include "http/server/server.h"
 #include "text/number.h"
 
-/* The separators in a head. */
+/* The separators in a header block. */
 enum { BLANK_LEN = 1, COLON_LEN = 1, LINE_END_LEN = 2 };
 
 /* What on_header has found in the header lines so far. */
@@ -228,17 +228,17 @@ static enum err check_layout(const struct head_scan *head, const char *method, s
     size_t usual_size = head->usual_size + LINE_END_LEN;
 
     /* A gap means that a line does not begin where the previous one should end. head->has_gap covers the header lines.
-     * Check the end here: `method` points to the first byte of the head, and the empty line after the last header must
-     * end exactly `size` bytes later. */
+     * Check the end here: `method` points to the first byte of the header block, and the empty line after the last
+     * header must end exactly `size` bytes later. */
     uintptr_t start_address = (uintptr_t)method;
     uintptr_t expected_end_address = head->next_line_address + LINE_END_LEN;
     bool has_gap_at_end = expected_end_address - start_address != size;
     bool has_gap = head->has_gap || has_gap_at_end;
     head->ex->must_close |= has_gap || size != usual_size;
 
-    /* A gap, or a head larger than its usual form, means that the library has dropped bytes. For example, a NUL after
-     * the "a" would turn "DELETE /ab" into "DELETE /a", which deletes the wrong data. A smaller head without a gap is
-     * harmless: the client has sent "Name:value" without the blank. */
+    /* A gap, or a header block larger than its usual form, means that the library has dropped bytes. For example, a NUL
+     * after the "a" would turn "DELETE /ab" into "DELETE /a", which deletes the wrong data. A smaller header block
+     * without a gap is harmless: the client has sent "Name:value" without the blank. */
     bool may_be_cut = has_gap || size > usual_size;
     bool only_reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0;
     if (may_be_cut && !only_reads)
@@ -264,7 +264,7 @@ static enum err check_framing(const struct request_headers *headers, bool is_htt
 enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why)
 {
     /* Prepare the two checks for an old library: compute the usual size of the request line, and the address at which
-     * the first header should begin. `method` points to the first byte of the received head. */
+     * the first header should begin. `method` points to the first byte of the received header block. */
     size_t request_line_len = strlen(method) + BLANK_LEN + ex->req.target.len + BLANK_LEN + strlen(version);
     struct head_scan head = {.ex = ex,
                              .usual_size = request_line_len + LINE_END_LEN,

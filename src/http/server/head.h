@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the head of a request (its request line and headers), and makes the checks of RFC 9112 that libmicrohttpd
- * ("the library") leaves out. A proxy in front of the server may read a malformed head differently, so that the body
- * of one request becomes the next request ("request smuggling"). Thread: the connection's. */
+/* Reads the header block of a request, and makes the checks of RFC 9112 that libmicrohttpd leaves out. A proxy in front
+ * of the server may read a malformed header block differently, so that the body of one request becomes the next request
+ * ("request smuggling"). Thread: the connection's. */
 #ifndef HTTP_HEAD_H
 #define HTTP_HEAD_H
 
@@ -13,7 +13,7 @@ bool head_library_is_strict(void);
 
 /* Reads the headers into ex->req.headers. Sets ex->must_close if a proxy might disagree with this server about where
  * the request ends.
- * Errors: ERR_BAD_REQUEST    a malformed head, or an invalid Host, Content-Length or Transfer-Encoding
+ * Errors: ERR_BAD_REQUEST    a malformed header block, or an invalid Host, Content-Length or Transfer-Encoding
  *         ERR_NOT_SUPPORTED  the body has an unknown transfer coding
  * After an error it is unknown where the next request begins: the connection must be closed. */
 MUST_USE enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why);

@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts and stops the HTTP server, and changes its options. The event loops are in loop.c.
- *
- * Terms: A call (struct node_call) is an asynchronous operation that the node carries out for a request. A reader is
- * a request that may stay open for long: a long poll or a stream. A mailbox is the queue through which other threads
- * pass work to an event loop. A listener is a listening socket: the main one, or the one for admins. */
+/* Starts and stops the HTTP server, and changes its options. The event loops are in loop.c. */
 #include "http/http.h"
 
 #include <stdio.h>
@@ -169,9 +165,8 @@ enum err http_start(const struct http_options *options, struct node *node, struc
         err = loop_open(http, &http->loops[i], why);
     }
 
-    /* Start the threads. options->threads is the number of event loops. Two loops share one worker for CPU-bound work,
-     * and each loop adds HTTP_READ_THREADS threads that read from the disk. The loops start last, because they need
-     * these threads and the node's notifications. */
+    /* Start the threads. Two loops share one worker for CPU-bound work, and each loop adds HTTP_READ_THREADS threads
+     * that read from the disk. The loops start last, because they need these threads and the node's notifications. */
     if (err == OK)
         node_set_listener(node, on_notification, http);
     if (err == OK)

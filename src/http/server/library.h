@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Declarations that need the types of libmicrohttpd. They are not in server.h, so that most files need not include
- * that library. Thread: the event loop's
- *
- * Terms: An exchange is a request together with the server's state for it. */
+ * that library. Thread: the event loop's */
 #ifndef HTTP_LIBRARY_H
 #define HTTP_LIBRARY_H
 

@@ -140,9 +140,8 @@ void listen_format_remote(const struct sockaddr *address, char ret_text[LISTEN_R
 
 uint32_t listen_raise_file_limit(uint32_t max_connections)
 {
-    /* Connections are served in groups of HTTP_DAEMON_CONNECTIONS, each by one instance of libmicrohttpd (a "daemon").
-     * A group needs FDS_PER_DAEMON descriptors: one for each connection, a few for the daemon itself, and some for the
-     * lobby, where connections above the limit wait. */
+    /* Each daemon serves up to HTTP_DAEMON_CONNECTIONS connections. It needs FDS_PER_DAEMON descriptors: one for each
+     * connection, a few for itself, and some for the lobby. */
     enum {
         DAEMON_OWN_FDS = 3,
         LOBBY_FDS = HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR,

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An HTTP server on libmicrohttpd (MHD) 0.9.75 or 1.0, with a few event loops that each serve their own connections.
  *
- * A loop is a thread with MHD daemons in external polling mode (daemon.c). It waits for their epoll descriptors and
- * for its mailbox, a queue through which other threads hand work to it. Then it runs MHD_run, which never blocks. A
- * connection is only used by its loop, so it needs no lock. When the node has finished the operations that a request
- * waits for, the request returns through the mailbox. The loop resumes the connection on its own thread, so MHD need
- * not wake the loop. The first loop also accepts new connections (acceptor.c).
+ * A loop is a thread with MHD daemons in external polling mode (daemon.c). It waits for their epoll descriptors and for
+ * its mailbox. Then it runs MHD_run, which never blocks. A connection is only used by its loop, so it needs no lock.
+ * When the node has finished the calls that a request waits for, the request returns through the mailbox. The loop
+ * resumes the connection on its own thread, so MHD need not wake the loop. The first loop also accepts new connections
+ * (acceptor.c).
  *
  * Properties of MHD that this code depends on:
  *
@@ -13,20 +13,16 @@
  *   MHD_run uses timeout 0, so it cannot hang.
  * - It passes paths decoded and cut at a NUL. Only MHD_OPTION_URI_LOG_CALLBACK gets the undecoded target, so the
  *   server takes it from there and decodes it itself.
- * - A suspended connection has no timeout, and does not notice that the client disconnected. This is safe because
- *   every wait ends: an operation of the node has a deadline, and a sleep has a wake-up time.
+ * - A suspended connection has no timeout, and does not notice that the client disconnected. This is safe because every
+ *   wait ends: a call has a deadline, and a sleep has a wake-up time.
  * - A daemon must not be stopped while a connection is suspended.
- * - After MHD_resume_connection, MHD reads from the socket before it runs the handler. If the client has
- *   disconnected, the handler never runs, so exchange_on_end must free the results of the node's operations.
+ * - After MHD_resume_connection, MHD reads from the socket before it runs the handler. If the client has disconnected,
+ *   the handler never runs, so exchange_on_end must free the results of the calls.
  * - MHD_get_timeout must be called before waiting. It returns 0 if there is more to do at once.
  * - Its timeout only counts inactivity, so a client that sends one byte per minute could stay forever. Every
  *   connection therefore has an absolute deadline for its current stage. The loop shuts down sockets that miss it,
  *   and MHD then cleans up. A deadline is computed from loop->now_ms, the time that the loop read
- *   at the start of its current turn.
- *
- * Terms: A turn is one iteration of an event loop. An exchange is a request together with the server's state for it.
- * A reader is a request that may stay open for long: a long poll or a stream. Sleepers are requests that wait until
- * a time. */
+ *   at the start of its current turn. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -75,7 +71,7 @@ static void handle_mail(struct loop *loop)
         struct exchange *ex = CONTAINER_OF(item, struct exchange, mail);
         if (item->kind == MAIL_WORKED)
             continue_after_worker(ex);
-        else /* the node has ended all operations that the request waited for */
+        else /* all calls of the request have ended */
             suspend_resume(ex);
     }
 }
@@ -96,7 +92,7 @@ static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms
     mailbox_mark_awake(&loop->mailbox);
     loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
 
-    /* Each event names its source:
+    /* The tag of each event names its descriptor:
      * - SOURCE_LISTENER and above: a listening socket.
      * - SOURCE_OTHER_DAEMONS: a nested epoll descriptor, which watches all daemons but the first.
      * - SOURCE_FIRST_DAEMON: the first daemon. It is watched directly, which saves a second epoll_wait.
@@ -195,11 +191,10 @@ void loop_run(void *arg)
             loop->next_sweep_ms = loop->now_ms + SWEEP_EVERY_MS;
         }
 
-        /* Let MHD run the request handlers. They only queue the operations ("calls") that they need from the node.
-         * Start these together afterwards, so that the node's thread wakes up only once. */
+        /* Let MHD run the request handlers. They only queue their calls. Start these together afterwards, so that the
+         * node's thread wakes up only once. */
         daemons_run(loop);
         suspend_start_calls(loop);
-        /* Connections above a listener's limit wait in its "lobby". Close some if there are too many. */
         connection_trim_lobbies(loop);
 
         if (can_end(loop))

@@ -1,22 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The limits on connections, and the atomic counters of their places (places.h).
- *
- * Terms: A listener is a listening socket: the main one, or the one for admins. An operator is a caller with the
- * role `admin` or `metrics`. Each connection has one place, by which it is counted at its listener and for its
- * client address. A client's place is the usual kind. The lobby has the connections above the limit, until their
- * headers show whether they are served. An operator's place is a reserve for one request of an operator. */
+/* The limits on connections, and the atomic counters of the capacity in use (places.h). */
 #include "http/server/places.h"
 
 #include "http/request/limits.h"
 #include "http/server/server.h"
 
-/* Returns how many clients' places the listener has. The admin listener has a small fixed number. */
+/* Returns the listener's capacity for clients. The admin listener has a small fixed number. */
 static uint32_t client_limit(struct http *http, int listener)
 {
     return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.connection_limit);
 }
 
-/* Returns how many clients' places one address may have: a fixed share of all places, or
+/* Returns how much of the capacity for clients one address may use: a fixed share, or
  * `http.max_connections_per_address` if that is set (not 0) and lower. */
 static uint32_t address_limit(struct http *http)
 {
@@ -25,22 +20,22 @@ static uint32_t address_limit(struct http *http)
     return option == 0 ? share : MIN(option, share);
 }
 
-/* Returns the size of a listener's lobby. It has at least two places for each loop, so that places_lobby_share is
- * not 0. */
+/* Returns the size of a listener's lobby. It holds at least two connections for each loop, so that places_lobby_share
+ * is not 0. */
 static uint32_t lobby_limit(struct http *http, int listener)
 {
     uint32_t least = MAX((uint32_t)HTTP_LOBBY_MIN, 2 * http->loops_count);
     return MAX(client_limit(http, listener) / HTTP_LOBBY_DIVISOR, least);
 }
 
-/* Returns the counter of the places of this kind that are in use at the place's listener. */
+/* Returns the listener's counter for this kind of capacity. */
 static atomic_uint *listener_counter(struct http *http, const struct place *place)
 {
     return &http->listeners[place->listener].places[place->kind];
 }
 
-/* Returns the counter in which the client's address counts this place. Returns NULL for an operator's place, and for
- * a client's place at the admin listener, which are not limited by address. */
+/* Returns the counter in which the client's address counts this connection. Returns NULL for an operator, and for a
+ * client at the admin listener, which are not limited by address. */
 static atomic_uint *address_counter(const struct place *place)
 {
     if (place->kind == PLACE_LOBBY)
@@ -59,13 +54,13 @@ static bool increment_if_below(atomic_uint *count, uint32_t limit)
     return false;
 }
 
-/* Takes the place of a client or an operator, if one is free. */
+/* Takes capacity for a client or an operator, if some is free. */
 static bool try_occupy(struct http *http, const struct place *place)
 {
     uint32_t limit = place->kind == PLACE_CLIENT ? client_limit(http, place->listener) : HTTP_OPERATOR_CONNECTIONS;
     atomic_uint *address_count = address_counter(place);
 
-    /* Count the place for the address first, and undo that if the listener is full. */
+    /* Count the connection for the address first, and undo that if the listener is full. */
     if (address_count != NULL && !increment_if_below(address_count, address_limit(http)))
         return false;
     if (increment_if_below(listener_counter(http, place), limit))
@@ -75,7 +70,7 @@ static bool try_occupy(struct http *http, const struct place *place)
     return false;
 }
 
-/* Counts a place regardless of the limits. */
+/* Counts a connection regardless of the limits. */
 static void occupy_beyond_limits(struct http *http, const struct place *place)
 {
     atomic_uint *address_count = address_counter(place);

@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Passes finished replies to libmicrohttpd, with their headers. A small reply is passed as one buffer; large replies
- * and streams are passed through callbacks, as fast as the client reads.
- *
- * Terms: The library is libmicrohttpd. An exchange is a request together with the server's state for it. A stream is
- * a reply of unknown length, which is written one part at a time. A call (struct node_call) is an asynchronous
- * operation that the node carries out for a request. A worker is a thread for slow handlers; the disk-read threads
- * are the workers that may wait for the disk. */
+ * and streams are passed through callbacks, as fast as the client reads. */
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -51,7 +46,6 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     ok &= add_header(response, "X-Request-Id", ex->req.id);
     ok &= add_header(response, "X-Content-Type-Options", "nosniff"); /* a browser must not run a payload as a page */
 
-    /* These tell the client who has answered, who leads the channel's shard (slot), and how recent the data is. */
     ok &= add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
     if (ex->req.leader != 0) {
         ok &= add_header(response, "Lethe-Leader", digits_of(ex->req.leader, number));

@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the route of a request in the table of routes.c, and checks the token, path, query and headers against it,
- * before the handler runs (router.h).
- *
- * Terms: The head of a request is its request line and headers. A channel is a named sequence of messages; its name
- * is a type and an id. A slot is a shard of the channels, with its own Raft log. A placeholder is a part like
- * {channel_id} in the path of a route. The read_ functions for placeholders parse the text that the request has
- * there into req. A struct exchange is the server's private state of a request. */
+ * before the handler runs (router.h). */
 #include "http/server/router.h"
 
 #include <inttypes.h>
@@ -215,7 +210,7 @@ static enum err read_placeholders(struct request *req, const struct route *route
     return err;
 }
 
-/* Returns whether id has the form of the id of a delete job, which deletes messages in many channels. */
+/* Returns whether id has the form of the id of a delete job. */
 static bool looks_like_job_id(const char *id)
 {
     enum { JOB_ID_DIGITS = 16 };
@@ -234,8 +229,8 @@ void request_set_id(struct request *req)
         (void)origin_read_traceparent(bytes_of_string(parent), req->trace);
 
     const char *id = req->headers.request_id;
-    /* Use the client's id if it is valid and does not look like the id of a background delete job. Such a job finds the
-     * records of its own deletes by its id, and would count this request's deletes among them. */
+    /* Use the client's id if it is valid and does not look like the id of a delete job. A job finds the records of its
+     * own deletes by its id, and would count this request's deletes among them. */
     if (id != NULL && origin_is_request_id(bytes_of_string(id)) && !looks_like_job_id(id)) {
         memcpy(req->id, id, strlen(id) + 1);
         return;
@@ -429,7 +424,7 @@ const char *request_cluster_id(const struct request *req, char text[NODE_IDENTIT
 enum err request_read_head(struct request *req, const char *method, struct why *why)
 {
     /* Find the route first, because it decides the format of every error reply. If there is none, that error waits in
-     * err: the two checks for a malformed head take precedence. */
+     * err: the two checks for a malformed header block take precedence. */
     enum err err = request_find_route(req, method, why);
 
     /* With two Content-Type headers, a proxy may have checked a different one than this server uses. */

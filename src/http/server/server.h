@@ -1,13 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Internal state of the HTTP server, shared by the files of this directory. Here "the library" is libmicrohttpd, and
- * a "daemon" is one instance of it. Thread: the event loop's, unless stated otherwise.
- *
- * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
- * sets the reply, or names the next handler and what to wait for. A call (struct node_call) is an asynchronous
- * operation that the node carries out for a request. A reader is a request that may stay open for long: a long poll
- * or a stream. A stream is a reply of unknown length, which is written one part at a time. A turn is one iteration
- * of an event loop. A place is a connection's unit in the limits on connections (places.h). A connection above the
- * limit gets a place in the lobby, where it can send the headers of one request. */
+/* Internal state of the HTTP server, shared by the files of this directory. Thread: the event loop's, unless stated
+ * otherwise. */
 #ifndef HTTP_SERVER_H
 #define HTTP_SERVER_H
 
@@ -28,7 +21,7 @@ struct MHD_Daemon;
 
 enum { HTTP_MAGIC = 0x48545450, CONNECTION_MAGIC = 0x434f4e4e };
 
-/* Event sources of a loop's epoll descriptor. */
+/* Says which of a loop's descriptors an epoll event is about. */
 enum source { SOURCE_FIRST_DAEMON, SOURCE_OTHER_DAEMONS, SOURCE_MAILBOX, SOURCE_LISTENER, SOURCE_ADMIN_LISTENER };
 
 /* A new connection on its way from the accepting loop to the loop that will serve it. */
@@ -62,7 +55,7 @@ struct connection {
     unsigned magic;
     struct list link;              /* in loop->connections, except while its request waits in loop->watch */
     struct list idle_link;         /* in loop->idle while waiting for the headers of the next request */
-    struct list lobby_link;        /* in loop->lobbies while its place is in the lobby */
+    struct list lobby_link;        /* in loop->lobbies while it is in the lobby */
     uint64_t idle_since_ms;        /* in the lobby: when the connection was opened */
     struct loop *loop;             /* borrowed */
     struct daemon *daemon;         /* borrowed */
@@ -159,7 +152,7 @@ void daemons_schedule_ready(struct loop *loop);
 void daemons_run(struct loop *loop);
 
 /* ---- connection.c ---------------------------------------------------------------------------- */
-/* Starts to serve a new connection that already has a place. Takes ownership of accepted. */
+/* Starts to serve a new connection that already has its capacity. Takes ownership of accepted. */
 void connection_add(struct loop *loop, struct accepted *accepted);
 /* Frees a connection that was accepted but never served, and subtracts it from the connection counts. Does not close
  * its socket. accepted can be NULL. */
@@ -175,9 +168,8 @@ void connection_become_idle(struct connection *connection);
 void connection_end_idle(struct connection *connection);
 /* Closes idle connections, longest idle first, while their listener or client address is above its limit. */
 void connection_evict_idle(struct loop *loop);
-/* Moves a connection from the lobby (places.h) to a place where its request can be served. Call it when a valid
- * request line and headers have arrived. A health check may stay in the lobby.
- * Errors: ERR_BUSY if no place is free */
+/* Moves a connection from the lobby (places.h) to capacity with which its request can be served. Call it when a valid
+ * header block has arrived. A health check may stay in the lobby. Errors: ERR_BUSY if no capacity is free */
 MUST_USE enum err connection_leave_lobby(struct connection *connection, struct why *why);
 /* Keeps room for new connections in the lobby of each listener. A loop may occupy only a part of a lobby
  * (places_lobby_share), and this function closes the connections that the loop has beyond that. Call it in each turn,
@@ -238,7 +230,7 @@ bool request_is_health_check(const struct request *req);
  * The first loop calls it once per turn. */
 void acceptor_update(struct loop *loop);
 
-/* Accepts up to HTTP_ACCEPTS_PER_TURN connections. Call it when epoll reports the listener `source` as readable. */
+/* Accepts up to HTTP_ACCEPTS_PER_TURN connections. Call it when epoll reports this listener as readable. */
 void acceptor_accept(struct loop *loop, enum source source);
 /* Returns the earlier of next_ms (0: never) and the time when accepting can resume. */
 uint64_t acceptor_next_ms(const struct loop *loop, uint64_t next_ms);

@@ -1,14 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets an HTTP request wait without blocking its event loop. A request can wait for calls (struct node_call, the node's
- * asynchronous operations), for a change in a channel, for a timer, or for a worker thread. Its libmicrohttpd
- * connection is suspended meanwhile. Other threads hand a request back by putting it into the loop's mailbox, a
- * queue that the loop reads.
- *
- * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it sets
- * the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is written
- * one part at a time. A worker is a thread for slow handlers; the disk-read threads are the workers that may wait for
- * the disk. Sleepers are requests that wait until a time. mailbox->expected_count counts the requests that other
- * threads have yet to return. */
+/* Lets an HTTP request wait without blocking its event loop. A request can wait for calls, for a change in a channel,
+ * for a timer, or for a worker thread. Its libmicrohttpd connection is suspended meanwhile. Other threads hand a
+ * request back through the loop's mailbox. */
 #include <string.h>
 
 #include "http/request/reply.h"
@@ -169,7 +162,7 @@ void suspend_for_worker(struct exchange *ex)
     worker_push(may_wait_for_disk ? &http->read_threads : &http->cpu_workers, ex);
 }
 
-/* Does a worker's job for one request: runs its next handler, or writes the next part of its stream. Then returns the
+/* Does a worker's task for one request: runs its next handler, or writes the next part of its stream. Then returns the
  * request to its event loop. */
 static void run_next_step(struct exchange *ex)
 {
@@ -225,8 +218,8 @@ void suspend_refuse_overdue(struct loop *loop)
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
         list_remove(item);
 
-        /* Do the worker's job here, with a handler that only sets the error and so cannot block. The request may belong
-         * to another event loop; run_next_step returns it to that one. */
+        /* Do the worker's task here, with a handler that only sets the error and so cannot block. The request may
+         * belong to another event loop; run_next_step returns it to that one. */
         ex->next_handler = refuse_overdue;
         run_next_step(ex);
     }
@@ -261,8 +254,8 @@ void suspend_wake_sleepers(struct loop *loop)
 
 uint64_t suspend_next_ms(const struct loop *loop)
 {
-    /* The periodic check of deadlines (the sweep) is needed only if the loop has connections. Those that wait for a
-     * change in a channel are in loop->watch; all others are in loop->connections. */
+    /* The periodic check of deadlines is needed only if the loop has connections. Those that wait for a change in a
+     * channel are in loop->watch; all others are in loop->connections. */
     bool has_no_connections = list_is_empty(&loop->connections) && watch_is_empty(&loop->watch);
     uint64_t ret_ms = has_no_connections ? 0 : loop->next_sweep_ms;
 

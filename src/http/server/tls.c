@@ -3,9 +3,7 @@
  *
  * A handshake uses its certificate until it ends, but the library does not report that end. Every connection has an
  * absolute deadline for its first header, which includes the handshake. A certificate replaced more than RETIRED_MS
- * ago is therefore unused and can be freed.
- *
- * Terms: A pair is a certificate chain with its private key. It is retired once a reload has replaced it. */
+ * ago is therefore unused and can be freed. */
 #include "http/server/tls.h"
 
 #include <gnutls/x509.h>
@@ -23,7 +21,7 @@
 
 enum { CHAIN_MAX = 8, FILE_MAX_BYTES = 256 * 1024, RETIRED_MS = 120000, KEY_ID_BYTES = 32 };
 
-/* A certificate chain and its key. */
+/* A certificate chain and its key. It is retired once a reload has replaced it. */
 struct pair {
     struct list item; /* in tls->retired */
     uint64_t retired_ms;

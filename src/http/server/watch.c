@@ -4,12 +4,7 @@
  * A reader waits for topics: a channel, or any entry of a slot. When the node has applied entries, its thread looks
  * up their channels here, and wakes the event loop only if a reader waits for one of them. So idle readers add only
  * this lookup to the cost of a send. If the node does not know which channels changed, all readers of the slot are
- * woken.
- *
- * Terms: An exchange is a request together with the server's state for it. A reader is a request that may stay open
- * for long: a long poll or a stream. A slot is a shard of the channels, with its own Raft log. A log index is the
- * number of an entry in that log. An interest is a reader's wish to hear of one topic, and a waiter links the reader
- * to that topic. A reader is due (or marked) when its wait is to end. */
+ * woken. */
 #include "http/server/watch.h"
 
 #include <stdlib.h>
@@ -82,7 +77,7 @@ bool watch_is_empty(const struct watch *watch)
 
 /* ---- functions that need the lock held ------------------------------------------------------- */
 
-/* Marks a reader, so that the next watch_end_due_waits ends its wait. */
+/* Marks a reader as due, so that the next watch_end_due_waits ends its wait. */
 static void mark_due(struct watch *watch, struct exchange *ex)
 {
     if (list_is_empty(&ex->due_link))

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The readers of one event loop that wait for changes, such as tails and long polls. The node reports applied
  * entries with watch_notify, and the loop resumes the affected readers with watch_end_due_waits. Thread: the loop's,
- * except for watch_notify.
- *
- * Terms: An exchange is a request together with the server's state for it. A reader is a request that may stay open
- * for long: a long poll or a stream. A slot is a shard of the channels, with its own Raft log. */
+ * except for watch_notify. */
 #ifndef HTTP_WATCH_H
 #define HTTP_WATCH_H
 

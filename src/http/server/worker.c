@@ -1,11 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A thread pool for slow HTTP handlers, which would delay other connections if they ran on an event loop. Requests
- * with small bodies run first (see worker.h).
- *
- * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
- * sets the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is
- * written one part at a time. A thread is runnable if it is running or waits for a processor. Its turn is the first
- * WORKER_TURN_MS of a handler, during which it counts towards the limit on runnable threads. */
+/* The thread pools for slow handlers (worker.h). */
 #include "http/server/worker.h"
 
 #include <stdio.h>
@@ -29,7 +23,8 @@ static uint64_t sort_key(const struct exchange *ex)
 }
 
 /* Keeps the pool from taking all processors. Returns true if fewer than runnable_max of its threads are runnable. A
- * thread counts only during its turn, so that long handlers cannot block the queue. The caller holds the lock. */
+ * thread counts only during the first WORKER_TURN_MS of a handler, so that long handlers cannot block the queue. The
+ * caller holds the lock. */
 static bool may_begin_handler(const struct worker_pool *pool)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -86,7 +81,7 @@ static struct list *wait_for_first(struct worker_pool *pool)
 static struct exchange *take_next_request(struct worker_pool *pool, uint32_t thread_index, int kernel_thread_id)
 {
     mutex_lock(&pool->lock);
-    /* The thread's previous turn is over. A new one begins when it gets a request. */
+    /* The thread's previous handler has ended. */
     pool->turns[thread_index].ends_ms = 0;
     struct list *first = wait_for_first(pool);
     if (first != NULL) {

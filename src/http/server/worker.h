@@ -5,8 +5,8 @@
  *
  * A pool can have many threads, so that many reads can wait for the disk. But if all of them computed at once, they
  * would take the processors from the event loops and the node loop. So a thread begins a request only while few others
- * are runnable. A lower priority cannot replace this limit: a busy machine would starve the threads, and with them
- * their clients and every thread that waits for a mutex that they hold. */
+ * are runnable, that is, running or waiting for a processor. A lower priority cannot replace this limit: a busy machine
+ * would starve the threads, and with them their clients and every thread that waits for a mutex that they hold. */
 #ifndef HTTP_WORKER_H
 #define HTTP_WORKER_H
 

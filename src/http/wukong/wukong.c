@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Translates between the formats of WuKongIM, a chat server, and Lethe's: errors, channel ids and messages
- * (wukong.h). Also has its health route.
+/* Translates between the formats of WuKongIM and Lethe's: errors, channel ids and messages (wukong.h). Also has its
+ * health route.
  *
- * Terms: A uid is the name of a user. A channel of the type WUKONG_PERSON is the conversation of two users.
- * WuKongIM's clients name it by the other user's uid, and Lethe stores it as "uid1@uid2". A slot is the shard that
- * stores a channel. */
+ * A channel of the type WUKONG_PERSON is the conversation of two users. WuKongIM's clients name it by the other user's
+ * uid, and Lethe stores it as "uid1@uid2". */
 #include "http/wukong/wukong.h"
 
 #include <string.h>

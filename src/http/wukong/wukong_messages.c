@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Imitates the HTTP routes with which WuKongIM, another chat server, sends, reads and deletes messages.
+/* Imitates the HTTP routes with which WuKongIM sends, reads and deletes messages.
  *
- * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
- * A sync is WuKongIM's request for a page of messages. The preview of a delete is a read that finds the ranges which
- * it would delete. A forgotten channel is an empty one that was removed together with its name. An undo is a restore
- * that takes back chosen deletes. */
+ * A sync here is WuKongIM's request for a page of messages. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -365,7 +362,7 @@ static void reply_after_delete(struct request *req)
 
     assert(result != NULL);
     if (result->deleted.err == ERR_HELD) {
-        /* A legal hold forbids deletes in this channel. These two calls write the error reply. */
+        /* These two calls write the error reply for a legal hold. */
         delete_parts_held_begin(req, req->delete_parts, result->deleted.hold);
         reply_problem_end(req);
     } else if (result->deleted.err != OK) {
@@ -405,9 +402,9 @@ static void continue_after_preview(struct request *req)
         return;
     }
 
-    /* preview.demand is set only if the whole channel was removed earlier (forgotten). It holds the seqs that the
-     * client wants deleted. Those messages are gone, but an operator could still bring them back from a backup. To
-     * prevent that, send a delete that removes nothing and only records these seqs. */
+    /* preview.demand is set only if the channel was forgotten. It holds the seqs that the client wants deleted. Those
+     * messages are gone, but an operator could still bring them back from a backup. To prevent that, send a delete that
+     * removes nothing and only records these seqs. */
     if (preview.demand.last_seq != 0) {
         state->deletion.origin.demand = preview.demand;
         delete_parts_send(req, &state->deletion, reply_after_forgotten);

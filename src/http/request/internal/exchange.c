@@ -1,14 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sets up the server's state for an HTTP request, and frees it when the request ends (exchange.h). Also tries to answer
  * the request's small database queries from the cache, so that the request need not leave the event loop for a thread
- * that may wait for the disk.
- *
- * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
- * sets the reply, or names the next handler and what to wait for. A call (struct node_call) is an asynchronous
- * operation that the node carries out for a request. A READ call waits until this node's store is up to date, or
- * lets another node answer the request's queries. A reader is a request that may stay open for long: a long poll or
- * a stream. A worker is a thread for slow handlers; the disk-read threads are the workers that may wait for the
- * disk. The share of an address is the part of a limit that one client address may use. */
+ * that may wait for the disk. */
 #include "http/request/internal/exchange.h"
 
 #include <string.h>
@@ -223,7 +216,7 @@ bool exchange_count_reader(struct exchange *ex)
     uint32_t limit = atomic_load(&ex->req.http->connection_limit);
     uint32_t max = limit - MIN(limit / 2, HTTP_OTHER_CONNECTIONS);
 
-    /* Count first and undo it on failure, so that two threads cannot both take the last place. */
+    /* Count first and undo it on failure, so that two threads cannot both be admitted as the last. */
     bool is_below_limit = atomic_fetch_add(&ex->req.http->readers_count, 1) < max;
     bool is_below_share = atomic_fetch_add(&ex->address->readers, 1) < address_share(max);
     if (is_below_limit && is_below_share)

@@ -1,13 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An exchange is a request together with the server's state for it, which handlers do not see. The functions of
- * request/ record here what a handler waits for, and the server acts on that when the handler returns. Thread: the
- * connection's.
- *
- * Terms: A handler is one step of a request: it sets the reply, or names the next handler and what to wait for. A
- * call (struct node_call) is an asynchronous operation that the node carries out for a request. A reader is a
- * request that may stay open for long: a long poll or a stream. A stream is a reply of unknown length, which is
- * written one part at a time. A worker is a thread for slow handlers; the disk-read threads are the workers that may
- * wait for the disk. */
+/* The server's state for a request, which handlers do not see. The functions of request/ record here what a handler
+ * waits for. Thread: the connection's. */
 #ifndef HTTP_EXCHANGE_H
 #define HTTP_EXCHANGE_H
 
@@ -21,7 +14,7 @@ enum { EXCHANGE_MAGIC = 0x52455121 };
 enum { MAIL_ANSWERED, MAIL_WORKED, MAIL_ACCEPTED };
 
 enum request_stage {
-    REQUEST_NEW,       /* its head has not been checked yet */
+    REQUEST_NEW,       /* its header block has not been checked yet */
     REQUEST_BODY,      /* its body is being collected */
     REQUEST_DISCARD,   /* it was refused, and its body is read and thrown away */
     REQUEST_WAITING,   /* a handler waits for calls, for a change or for a time */
@@ -47,7 +40,7 @@ struct local_answer {
 
 struct exchange {
     enum request_stage stage;
-    enum caller_kind caller_kind; /* set once, when the head has been read */
+    enum caller_kind caller_kind; /* set once, when the header block has been read */
     struct bytes static_body;     /* the body of the reply in place of req.out, if it is not empty */
     const char *allow;            /* methods of the path, for 405 and OPTIONS; otherwise NULL */
     bool is_head, is_pretty, must_close;
@@ -148,8 +141,8 @@ void exchange_end_wait(struct exchange *ex);
 void exchange_free_all_but_reply(struct exchange *ex);
 /* Frees what a stream needed to write its current part. */
 void exchange_end_part(struct exchange *ex);
-/* Counts the request as a reader (a long poll or a stream) until exchange_end. Returns false if there are too many, in
- * total or from this address. */
+/* Counts the request as a reader until exchange_end. Returns false if there are too many, in total or from this
+ * address. */
 bool exchange_count_reader(struct exchange *ex);
 /* Passes a request back to its event loop, as a mailbox item of the kind MAIL_ANSWERED or MAIL_WORKED. The request
  * may be freed at any time afterwards. Thread: a worker's, or the one that ends the last call */

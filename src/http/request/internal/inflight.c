@@ -142,7 +142,8 @@ enum err inflight_extend(struct budget *budget, uint64_t total_bytes, struct why
 {
     struct exchange *ex = CONTAINER_OF(budget, struct exchange, budget);
 
-    /* The caller is unknown until the head is read. The library limits the head, and the server then asks again. */
+    /* The caller is unknown until the header block is read. The library limits the header block, and the server then
+     * asks again. */
     if (ex->stage == REQUEST_NEW || ex->has_written || ex->is_exempt)
         return OK;
 

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The mailbox of an event loop (mailbox.h): a lock-free stack, reversed when it is taken, and an eventfd.
- *
- * Terms: The owner is the event loop that takes the items. A producer is any thread that adds one. */
+/* The mailbox of an event loop (mailbox.h): a lock-free stack, reversed when it is taken, and an eventfd. */
 #include "http/request/internal/mailbox.h"
 
 #include <errno.h>
