@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The entry point of lethectl: finds the command, parses its flags and arguments, creates the HTTP client, and runs
- * the command.
- *
- * A word is one element of argv. The name of a command has one or two words. ctl->words gets the words that are
- * neither the name nor flags: the arguments of the command. An int result is an exit code (enum ctl_exit). */
+ * the command. */
 #include "ctl/flags.h"
 #include "ctl/help.h"
 

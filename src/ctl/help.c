@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prints lethectl's help, and suggests corrections for unknown commands.
  *
- * A word is one element of argv. The name of a command has one or two words. In a name of two, such as "node add",
- * the first is called the noun and the second the verb. An int result is an exit code (enum ctl_exit).
- * The parameter `table` describes all flags of lethectl. */
+ * In a command's name of two words, such as "node add", the first is called the noun and the second the verb. */
 #include "ctl/help.h"
 
 #include <string.h>

@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `alarm list` and `alarm clear`. An alarm is a problem that a node reports to the operator.
- *
- * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
+/* The commands `alarm list` and `alarm clear`. */
 #include "client/url.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
 
-/* Prints a JSON array of alarms as a table. A '>' before a heading aligns that column to the right. */
+/* Prints a JSON array of alarms as a table. */
 static int show_alarms(const json_t *alarms)
 {
     static const char *const headings[] = {"ALARM", "KIND", ">NODE", "ACTIVE", ">COUNT", "SINCE", "DETAIL"};
@@ -68,7 +66,6 @@ int ctl_run_alarm_clear(struct ctl *ctl)
     buf_append_string(&path, ":clear");
     buf_printf(&success_text, "%s cleared\n", ctl->words[0]);
 
-    /* The body is an empty object, which ctl_send frees. */
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), /* ret_location */ NULL, &root);
     if (code == CTL_OK)
         code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : ctl_write(buf_bytes(&success_text));

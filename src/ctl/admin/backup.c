@@ -6,19 +6,8 @@
  * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So
  * after a broken stream the download continues in the same output, even in a pipe.
  *
- * Any address may be that of a proxy, so none is assumed to lead to a particular node. The given servers are asked
- * first, and then the addresses that the nodes announce.
- *
- * Terms:
- * - A slot is a shard of the channels. In a backup it is a BEGIN frame, frames with its data, and an END frame.
- * - The head is the content of a BEGIN frame. It says which cluster has made the backup, and when (known_ms).
- * - The identity of a cluster is a random id, which it gets when it is created or restored.
- * - A differential backup has only the changes after a full backup, its base.
- * - A manifest is a small JSON description of a backup. It has the log index of each slot: the number of the last write
- *   that the backup includes.
- * - A given server is one from the command line or the environment. An announced one is listed in /v1/cluster.
- *
- * An int result is an exit code (enum ctl_exit). */
+ * Any address may be that of a proxy, so none is assumed to lead to a particular node. The given servers (those of the
+ * command line or the environment) are asked first, and then the addresses that the nodes announce. */
 #include "base/alloc.h"
 #include "client/url.h"
 #include "ctl/admin/backup_file.h"
@@ -526,8 +515,7 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     return code;
 }
 
-/* Runs `backup`, which downloads a backup of the cluster to --file or stdout. With --base, which names a full backup
- * or its manifest, the new backup is differential. */
+/* Runs `backup`, which downloads a backup of the cluster to --file or stdout. */
 int ctl_run_backup(struct ctl *ctl)
 {
     json_t *base = NULL, *cluster = NULL;

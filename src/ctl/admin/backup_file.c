@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements `lethectl backup verify`, which checks the rows of a backup as a restore would (msg/backup.h). Also
- * creates, prints, writes and reads the manifests that describe backups.
- *
- * Terms: a slot is a shard of the channels. In a backup it is a BEGIN frame, frames with its rows (keys and values),
- * and an END frame. The head is the content of a BEGIN frame. A differential backup has only the changes after a
- * full one. A manifest is a small JSON description of a backup. It has the log index of each slot: the number of the
- * last write that the backup includes. An int result is an exit code (enum ctl_exit). */
+ * creates, prints, writes and reads the manifests that describe backups. */
 #include "ctl/admin/backup_file.h"
 
 #include "ctl/common/show.h"

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The manifest of a backup is a JSON object that describes it. `backup verify -o json` prints it too. It has the log
- * index of each slot, which is all that a differential backup needs of its full backup. It has no message, and no
- * name of a user or channel.
- * Functions that return an int print their error, and return an exit code. */
+ * index of each slot, which is all that a differential backup needs of its full backup. It has no message, and no name
+ * of a user or channel. */
 #ifndef CTL_ADMIN_BACKUP_FILE_H
 #define CTL_ADMIN_BACKUP_FILE_H
 

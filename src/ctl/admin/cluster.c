@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `node list`, `slot list` and `leader transfer`.
- *
- * A slot is a shard of the channels. Its leader is the node that orders its writes. ctl->words has the arguments of
- * the command. An int result is an exit code (enum ctl_exit). */
+/* The commands `node list`, `slot list` and `leader transfer`. */
 #include "ctl/common/show.h"
 
 #include <inttypes.h>
@@ -58,8 +55,7 @@ int ctl_run_leader_transfer(struct ctl *ctl)
     json_t *root = NULL;
     buf_printf(&path, "/v1/admin/slots/%" PRIu64 ":transfer-leader", slot);
 
-    /* Without --to, to_node_id is 0. JTREE_OBJECT then leaves out the NULL member, and the server chooses the new
-     * leader. */
+    /* Without --to, to_node_id is 0, and the server chooses the new leader. */
     json_t *body = JTREE_OBJECT({"to", ctl->to_node_id != 0 ? jtree_u64(ctl->to_node_id) : NULL});
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, /* ret_location */ NULL, &root);
 

@@ -1,14 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `raft-log compact`, `delete-log collect` and `full-sync`, which maintain the Raft logs, the
- * delete log and replicas.
- *
- * Terms: a slot is a shard of the channels, and a replica is its copy on one node. Each replica has a Raft log,
- * whose entries are the slot's recent writes, numbered by an index. To compact that log is to remove its oldest
- * entries. The delete log is another log: it has a record of each delete. To collect it is to remove its old
- * records.
- *
- * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). A '>' before a heading
- * aligns its column to the right. JTREE_OBJECT leaves out a member whose value is NULL. */
+/* The commands `raft-log compact`, `delete-log collect` and `full-sync`. */
 #include "base/map.h"
 #include "ctl/common/plain.h"
 #include "ctl/common/show.h"
@@ -158,7 +149,7 @@ static int show_collected(struct ctl *ctl, const json_t *root)
         const json_t *held_by = json_object_get(item, "held_by");
         bool is_held_back = json_array_size(held_by) > 0;
 
-        /* Records are removed from the oldest up to a log index, the floor. If it has not moved, none were removed. */
+        /* If the floor has not moved, no record was removed. */
         bool is_unchanged =
             !is_held_back && jtree_get_u64(item, "floor_before", 0) == jtree_get_u64(item, "floor_after", 0);
         held_back_count += is_held_back;

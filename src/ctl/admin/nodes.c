@@ -1,15 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands that change the cluster: `node ...`, `replica set-count`, `upgrade` and `leader balance`. For a change
  * of nodes, the command first shows the server's plan (a dry run). After confirmation, it requests the change and
- * shows the progress of its job.
- *
- * Terms: a slot is a shard of the channels, and a replica is its copy on one node. A slot works while a majority of
- * its replicas is up. One replica is its leader. The placement says which nodes hold which slots, and a plan is the
- * placement after a change. A move takes a slot to other nodes, or in `leader balance` its leadership. A job is the
- * server's work on a change, which goes on after the request is answered.
- *
- * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). A table heading
- * that begins with ">" aligns its column to the right. JTREE_OBJECT leaves out a member whose value is NULL. */
+ * shows the progress of its job. */
 #include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/jobs.h"
@@ -334,8 +326,7 @@ int ctl_run_node_replace(struct ctl *ctl)
 }
 
 /* Runs `node drain`, `node undrain` or `node remove` for the node that ctl->words[0] names. `verb` is "drain" or
- * "undrain", or NULL to remove the node. `warning` and `question` are shown when the user is asked to confirm.
- * To drain a node is to move its slots to other nodes. */
+ * "undrain", or NULL to remove the node. `warning` and `question` are shown when the user is asked to confirm. */
 static int change_node(struct ctl *ctl, const char *verb, const char *warning, const char *question)
 {
     uint64_t id = 0;
@@ -392,9 +383,9 @@ int ctl_run_replica_set_count(struct ctl *ctl)
     int code = run_and_free_change(ctl, &change);
 
     /* Remind the operator of two files that still have the old number of replicas. One is the configuration. The other
-     * is the saved output of `key list`, which `certificate verify` reads to check the nodes' signed statements that
-     * messages were erased. The number in that file says how many nodes must have signed. After a decrease from 5 to 3,
-     * the old file would require too many signatures, but it is still needed for earlier certificates. */
+     * is the saved output of `key list`, which `certificate verify` reads. The number in that file says how many nodes
+     * must have signed. After a decrease from 5 to 3, the old file would require too many signatures, but it is still
+     * needed for earlier certificates. */
     if (code == CTL_OK && !ctl->flags.is_dry_run)
         ctl_print_stderr(
             "Set cluster.replica_count to %" PRIu64 " on all nodes, because a restore uses it.\n"
@@ -416,8 +407,7 @@ static int finalize_upgrade(struct ctl *ctl, bool is_dry_run, json_t **ret_root)
     return ctl_send(ctl, CLIENT_POST, "/v1/admin/upgrade:finalize", body, /* ret_location */ NULL, ret_root);
 }
 
-/* Runs `upgrade finalize`, the last step after all nodes have got a new version. It raises the cluster's feature
- * level, which allows the nodes to use commands and formats that the old version cannot read. */
+/* Runs `upgrade finalize`, the last step after all nodes have got a new version. */
 int ctl_run_upgrade_finalize(struct ctl *ctl)
 {
     json_t *root = NULL;

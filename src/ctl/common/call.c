@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends the requests of lethectl's commands, turns failures into messages and exit codes, and writes the output.
- * command.h describes the functions.
- *
- * An int result is an exit code (enum ctl_exit). The server returns a long list in pages. Each page has a cursor, an
- * opaque string with which the next page is requested. */
+ * command.h describes the functions. */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: the types of the command table, the context that each command receives, and the functions
- * that commands share. Functions that return int return an exit code (enum ctl_exit) unless stated otherwise.
- * Thread: main. */
+/* Private to the module: the types of the command table, the context that each command receives, and the functions that
+ * commands share. Thread: main. */
 #ifndef CTL_COMMAND_H
 #define CTL_COMMAND_H
 
@@ -173,9 +172,8 @@ int ctl_get_quietly_within(struct ctl *ctl, const char *path, uint32_t timeout_m
 /* Prints a line for each node that a reply lists as `unreachable`, and whose data it therefore lacks. Returns
  * CTL_UNREACHABLE if there is one. */
 int ctl_report_unreachable(const json_t *root);
-/* Returns why a node is not ready or has sent no report, or NULL if it is ready. A report is what a node says about
- * itself. `cluster` is the reply to CTL_CLUSTER_REPORTS_PATH, and `node` one of its nodes. The text is borrowed from
- * them. */
+/* Returns why a node is not ready or has sent no report, or NULL if it is ready. `cluster` is the reply to
+ * CTL_CLUSTER_REPORTS_PATH, and `node` one of its nodes. The text is borrowed from them. */
 const char *ctl_node_problem(const json_t *cluster, const json_t *node);
 #define CTL_CLUSTER_REPORTS_PATH "/v1/cluster?reports=true"
 /* Sends a request that changes something, with a JSON body (NULL: none). It is not repeated if it may have been

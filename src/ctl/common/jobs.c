@@ -1,12 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts jobs on the server and shows their progress. Also has the commands `check` and `job ...`.
- *
- * A job is work that the server continues after it has answered the request; lethectl polls the job's JSON. The
- * "items" in that JSON are its results. Most jobs have one item for each slot (a shard of the channels), with the
- * result of each node that holds a replica (a copy) of it. A check is the job that compares the replicas of each
- * slot; a slot has "diverged" if they differ.
- *
- * An int result is an exit code (enum ctl_exit). A ">" before a table heading aligns its column to the right. */
+/* Starts jobs on the server and shows their progress. Also has the commands `check` and `job ...`. */
 #include "ctl/common/jobs.h"
 
 #include "client/url.h"
@@ -257,8 +250,7 @@ static void append_slot_results(const json_t *items, bool is_wide, struct buf *o
     client_table_free(table);
 }
 
-/* Appends the results of a compaction, a job that rewrites a node's data files to free space. The table has a row
- * for each kind of stored data ("family"), with its size before and after. */
+/* Appends the results of a compaction. The table has a row for each family, with its size before and after. */
 static void append_compaction(const json_t *items, struct buf *out)
 {
     static const char *const headings[] = {"DATA", ">SIZE BEFORE", ">AFTER", "RESULT"};
@@ -376,7 +368,6 @@ static int show_job(struct ctl *ctl, const json_t *job)
     append_job_summary(job, /* draws_bar */ false, &out);
     buf_append_string(&out, "\n");
 
-    /* For a delete job, say which consumers (programs that follow the cluster's changes) have confirmed its deletes. */
     ctl_append_consumers(job, &out);
 
     const json_t *items = json_object_get(job, "items");

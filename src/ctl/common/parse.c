@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses the arguments of commands (slots, nodes, channels, ranges), and builds API paths from them. command.h
- * describes the functions.
- *
- * A slot is a shard of the channels. A seq is the number of a message in its channel. An int result is an exit code
- * (enum ctl_exit). */
+ * describes the functions. */
 #include <inttypes.h>
 #include <string.h>
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds a selector, the JSON conditions that choose messages in many channels, from flags. `erase`, `certificate
- * verify` and the `messages ...` commands use it. */
+/* Builds a selector from flags. `erase`, `certificate verify` and the `messages ...` commands use it. */
 #include "base/selection.h"
 #include "base/utf8.h"
 #include "ctl/common/command.h"
@@ -82,7 +81,6 @@ int ctl_build_selector(const struct ctl *ctl, json_t **ret_selector)
     if (code != CTL_OK)
         return code;
 
-    /* A member whose value is NULL is left out. */
     *ret_selector = JTREE_OBJECT({flags->users_file != NULL ? "from_uids" : "from_uid", users},
                                  {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
                                  {"channel_id", text_if_given(flags->channel_id)},

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements show.h: table cells, values as text, and the confirmation prompt.
- *
- * The ctl_add_... functions add the next cell to a table. The ctl_append_... functions append text to a buffer. An
- * int result is an exit code (enum ctl_exit). */
+/* Implements show.h: table cells, values as text, and the confirmation prompt. */
 #include "ctl/common/show.h"
 
 #include "sys/clock.h"

@@ -31,14 +31,13 @@ void ctl_append_value(const json_t *value, struct buf *out);
 void ctl_append_range(uint64_t start, uint64_t end, struct buf *out); /* "7", "100-200" */
 void ctl_append_time(uint64_t wall_ms, struct buf *out);              /* "-" for 0 */
 void ctl_append_duration(uint64_t ms, struct buf *out);               /* "350 ms", "12 s", "3 m 20 s" */
-/* Appends a line with the name and the state of each item of object["consumers"]. `object` is the JSON of a delete
- * or a job. A consumer is a registered reader of the cluster's changes, which confirms the deletes that it has
- * applied. */
+/* Appends a line with the name and the state of each item of object["consumers"]. `object` is the JSON of a delete or a
+ * job. */
 void ctl_append_consumers(const json_t *object, struct buf *out);
 
 /* ---- get.c ----------------------------------------------------------------------------------- */
 
-/* One item of a page of messages: a message, or a gap, which is a range of seqs without messages. */
+/* One item of a page of messages: a message, or a *gap*, which is a range of seqs without messages. */
 struct ctl_item {
     uint64_t start, end;
     const char *gap;           /* "deleted", "damaged" or "skipped"; NULL: a message */

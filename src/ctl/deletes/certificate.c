@@ -2,16 +2,8 @@
 /* The commands `certificate get`, `key list` and `certificate verify`. The last one checks a certificate of
  * erasure without a server.
  *
- * Terms:
- * - A certificate of erasure is a JSON document in which nodes sign that deleted messages are gone from all files. It
- *   has one part for each signing node. All parts describe the same delete or the same job, so parts[0] stands for all.
- * - A job deletes the messages that a selection matches: those of some users, in some channels.
- * - The names are the user names and the channel id or prefix of that selection. The certificate has them as a hash
- *   with a salt, a random secret. Only with the salt can one check whom the job was for.
- * - The saved keys are the nodes' public keys in the file of --keys, which is an earlier output of `key list`.
- * - A finding is the result of checking a certificate.
- *
- * An int result is an exit code (enum ctl_exit). */
+ * All parts of a certificate describe the same delete or the same job, so parts[0] stands for all. The "names" of a job
+ * are the user names and the channel id or prefix of its selection. The certificate has them only as a salted hash. */
 #include "certificate/certificate.h"
 
 #include <inttypes.h>
@@ -54,8 +46,8 @@ int ctl_run_certificate_get(struct ctl *ctl)
 
 /* ---- keys --------------------------------------------------------------------------------------- */
 
-/* Returns the number of replicas (copies) of each shard: the configured number, or the number of nodes if that is
- * smaller. `cluster` is the reply to /v1/cluster. */
+/* Returns the number of replicas of each slot: the configured number, or the number of nodes if that is smaller.
+ * `cluster` is the reply to /v1/cluster. */
 static uint64_t count_replicas(const json_t *cluster)
 {
     uint64_t nodes = json_array_size(json_object_get(cluster, "nodes"));

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `consumer list`, `show`, `set` and `remove`. A consumer is a named reader of the change feed, the
- * stream of all messages and deletes. Its cursor says how far it has confirmed that stream. named.c sends the
- * requests and prints the replies; the first argument of the command is the name of the consumer. */
+/* The commands `consumer list`, `show`, `set` and `remove`. named.c sends the requests and prints the replies. */
 #include "ctl/deletes/named.h"
 
 /* Adds a consumer to the table, with one cell for each of `headings`. */

@@ -1,12 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `delete-log list` lists the newest deletes, and `delete-log show` shows the state of one delete on each replica.
  * The server lists the delete log by slot, not by time. So the list reads the whole log, and keeps and sorts the
- * newest records. With -o ndjson or csv, it writes the server's list unsorted.
- *
- * Terms: the delete log has a record of every delete and edit. A slot is a shard of the channels, and a replica is
- * its copy on one node. A replica has applied a delete when it no longer serves the messages, and has purged it when
- * their bytes are gone from its files. A delete is confirmed when the consumers, the registered readers of the
- * cluster's changes, have reported that they have applied it. An int result is an exit code (enum ctl_exit). */
+ * newest records. With -o ndjson or csv, it writes the server's list unsorted. */
 #include "base/alloc.h"
 #include "client/url.h"
 #include "ctl/common/plain.h"
@@ -103,7 +98,7 @@ static void add_row(struct client_table *table, const json_t *record)
 static int show_newest(struct ctl *ctl, const struct newest *newest)
 {
     static const char *const headings[] = {"TIME",     "OPERATOR", "CHANNEL", "SEQS",
-                                           ">DELETED", "REASON",   "DELETE",  "REQUEST"}; /* '>' aligns to the right */
+                                           ">DELETED", "REASON",   "DELETE",  "REQUEST"};
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     struct buf json = BUF_INIT, out = BUF_INIT;
 
@@ -257,7 +252,7 @@ static const char *format_progress(const struct ctl *ctl, const json_t *reply, c
  * /v1/deletes/ID. */
 static int show_one_delete(const struct ctl *ctl, const json_t *reply)
 {
-    static const char *const headings[] = {">NODE", "STATE", "NOT PURGED BECAUSE"}; /* '>' aligns to the right */
+    static const char *const headings[] = {">NODE", "STATE", "NOT PURGED BECAUSE"};
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (replica, json_object_get(reply, "replicas")) {
         ctl_add_u64(table, replica, "node");

@@ -2,15 +2,7 @@
 /* The command `lethectl delete`, which deletes messages of one channel. A dry run first turns the command line into
  * ranges of seqs. Unless --yes is given, the command shows them and asks for confirmation. It then deletes exactly
  * these ranges. So messages that arrive meanwhile are never deleted, and the request can be repeated if its outcome is
- * unknown.
- *
- * Terms: a seq is the number of a message in its channel. In a dry run, the server deletes nothing, and replies what
- * it would delete. An undo is a restore from a backup that takes back a delete. A forgotten channel is one that was
- * removed together with its name. To purge is to remove the bytes of deleted messages from a node's files; --erase
- * starts that at once.
- *
- * ctl->words has the channel, and then the seqs and ranges of the command line. An int result is an exit code (enum
- * ctl_exit). */
+ * unknown. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"

@@ -12,11 +12,7 @@
  * the deletes, the first message and that of the blocked user are sent again, and then the user and the channel are
  * erased. The last search also looks for hashes of the payloads.
  *
- * Terms: a payload is the content of a message, and a client_msg_no is an id by which the server recognizes a
- * repeated send. A blocked user is one whose messages are refused. To purge is to remove the bytes of deleted
- * messages from a node's files, including its Raft logs, which hold recent requests. To erase is to delete and purge
- * at once. A certificate is the nodes' signed statement that the purge is complete. An int result is an exit code
- * (enum ctl_exit); CTL_REFUSED also means that the cluster has failed the drill. */
+ * CTL_REFUSED also means that the cluster has failed the drill. */
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "client/url.h"
@@ -549,7 +545,7 @@ static int run_steps(struct drill *drill)
     if (code == CTL_OK)
         code = wait_until_purged(drill);
 
-    /* Check the deletes now. erase_user purges the whole shard that has the channel, and so would also remove any
+    /* Check the deletes now. erase_user purges the whole slot that has the channel, and so would also remove any
      * payload that the deletes have wrongly left behind. */
     if (code == CTL_OK)
         code = expect_gone(drill, (const uint8_t *)drill->values, MESSAGES, "an erased message");

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `hold list`, `set` and `lift`. A legal hold makes the server keep all messages of some channels.
+/* The commands `hold list`, `set` and `lift`.
  *
- * The filter of a hold says which channels: by type, and by id or prefix of the id. The server stores a hold in each
- * slot (a shard of the channels), so a change can succeed in only some of them. To lift a hold is to remove it. In a
- * dry run, the server changes nothing, and counts the messages that the request would affect. The first argument of
- * the command, ctl->words[0], is the name of the hold. An int result is an exit code (enum ctl_exit). */
+ * The server stores a hold in each slot, so a change can succeed in only some of them. */
 #include "client/url.h"
 #include "ctl/deletes/named.h"
 
@@ -197,8 +194,7 @@ static int preview_and_confirm_lift(struct ctl *ctl)
  * kept. So the command first shows their number and asks for confirmation, unless --yes is given. --dry-run only shows
  * the number.
  *
- * An erasure (a job that deletes messages) that was stopped by the hold does not resume by itself, so the output
- * reminds the user to repeat it. */
+ * An erasure that was stopped by the hold does not resume by itself, so the output reminds the user to repeat it. */
 int ctl_run_hold_lift(struct ctl *ctl)
 {
     if (ctl->flags.reason == NULL && !ctl->flags.is_dry_run)

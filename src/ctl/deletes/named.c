@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends the requests and prints the replies of the commands `consumer`, `retention` and `hold` (named.h).
- *
- * These commands share their code, because each manages a list of named items on the server. The parameter `kind` has
- * what differs, such as the URL path of the list and the columns of the printed table. The first argument of the
- * command, ctl->words[0], is the name of the item. An int result is an exit code (enum ctl_exit). */
+/* Sends the requests and prints the replies of the commands `consumer`, `retention` and `hold` (named.h). */
 #include "ctl/deletes/named.h"
 
 #include "client/url.h"

@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `retention list`, `set`, `limit` and `remove`. Rules and limits make the server delete old messages.
- *
- * Limits on the age, number or size of messages belong to one channel. A rule has a name, and sets limits for all
- * channels that match its filter. In a dry run, the server changes nothing, and counts the messages that the change
- * would delete at once. ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
+/* The commands `retention list`, `set`, `limit` and `remove`. */
 #include "client/url.h"
 #include "ctl/deletes/named.h"
 
@@ -49,9 +45,8 @@ static json_t *rule_body(const struct ctl_flags *flags, bool is_dry_run)
                         {"dry_run", is_dry_run ? json_true() : NULL});
 }
 
-/* Handles `counts`, the reply to a dry run. With --dry-run, prints how many messages the change would delete.
- * Otherwise asks `question` if it would delete any, and returns CTL_NOT_CONFIRMED if the user declines. Held messages
- * are those that a legal hold protects for now. */
+/* Handles `counts`, the reply to a dry run. With --dry-run, prints how many messages the change would delete. Otherwise
+ * asks `question` if it would delete any, and returns CTL_NOT_CONFIRMED if the user declines. */
 static int show_or_confirm(struct ctl *ctl, const json_t *counts, const char *question)
 {
     uint64_t messages = jtree_get_u64(counts, "message_count", 0),

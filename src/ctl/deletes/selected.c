@@ -1,20 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The lethectl commands that count or delete messages across channels, such as all messages of one user:
- * `messages count`, `messages delete` and `erase`. Also has `user unblock`, which lets a blocked user send again.
- *
- * Terms:
- * - A selector is a JSON object with conditions on users, channels and time.
- * - A job is the server's work of deleting the matching messages, which goes on after the request is answered.
- * - In a dry run, the server deletes nothing. `counts` is its reply to a dry run or to a count.
- * - To purge is to remove the bytes of deleted messages from a node's files. To erase is to delete and purge at once.
- * - A certificate is the nodes' signed statement that they have purged the messages of a job.
- * - A salt is a random secret. The job keeps the names in its selector only as a hash with that salt.
- * - A legal hold protects the messages of some channels from deletes.
- * - A slot is a shard of the channels. A job runs in each slot.
- * - A blocked user is one whose new messages are refused.
- *
- * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). ctl_fail only
- * prints a message and returns the code that it is given. ctl_send frees the body of its request. */
+/* The lethectl commands that count or delete messages across channels, such as all messages of one user: `messages
+ * count`, `messages delete` and `erase`. Also has `user unblock`. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

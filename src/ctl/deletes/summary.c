@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Says what a certificate of erasure means, for a reader who does not know Lethe.
  *
- * In a certificate, nodes sign that deleted messages are gone from all files. It has one part for each signing node.
- * All parts describe the same thing, so parts[0] stands for all. That thing is either the `record` of one delete or
- * edit, or a `job` that has deleted the messages of a selection (some users, some channels); the other pointer is
- * NULL. Counts and times are stated for each slot, and certificate_sum combines them.
+ * A certificate has one part for each signing node. All parts describe the same thing, so parts[0] stands for all. That
+ * thing is either the `record` of one delete or edit, or a `job` that has deleted the messages of a selection; the
+ * other pointer is NULL. Counts and times are stated for each slot, and certificate_sum combines them.
  *
  * The certificate of a job withholds the names of the users, and may withhold those of the channels. `verified_names`
  * has the names that the reader has given and that were verified against the job, or is NULL.
  *
- * A seq is the number of a message in its channel. A slot is a shard of the channels. A consumer is a registered
- * reader of the cluster's changes, which may keep copies of messages. The issuer is the node that has put the
- * certificate together. */
+ * The issuer is the node that has put the certificate together. */
 #include "ctl/deletes/summary.h"
 
 #include <inttypes.h>
@@ -210,7 +207,7 @@ void summary_append(const struct certificate *certificate, const struct selectio
 
 void summary_append_details(const struct certificate *certificate, struct buf *out)
 {
-    static const char *const headings[] = {">NODE", "BUILD", "KEY", "SLOTS"}; /* '>' aligns to the right */
+    static const char *const headings[] = {">NODE", "BUILD", "KEY", "SLOTS"};
     const struct certificate_statement *first = &certificate->parts[0].statement;
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
 

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `changes`: shows the change feed of all matching channels. With --follow, a broken stream is resumed at
  * the last cursor, so nothing is lost, but some events can be shown twice. A server that cannot read some slots may be
- * cut off from the cluster, so the command then switches to the next server.
- *
- * Terms: the change feed is a stream with one line of JSON for each event: a message, an edit or a delete. It also
- * has `cursor` events, with an opaque string that says how far it has been read. A slot is a shard of the channels. */
+ * cut off from the cluster, so the command then switches to the next server. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -124,7 +121,7 @@ static bool on_data(struct bytes data, void *arg)
     return should_continue(printer);
 }
 
-/* Appends the path of the request for the feed, with the filters of the flags, and the place at which to begin. */
+/* Appends the path of the request for the feed, with the filters of the flags, and the cursor at which to begin. */
 static void make_path(struct feed_printer *printer, struct buf *path)
 {
     const struct ctl_flags *flags = &printer->ctl->flags;

@@ -5,13 +5,8 @@
  * existed when its first page was read. So it ends even if messages keep arriving, for example from an import of its
  * own output.
  *
- * Terms: a seq is the number of a message in its channel, and a gap is a range of seqs without messages. The limits
- * of a channel make the server delete its old messages. A legal hold protects channels from deletes and expiry.
- * `export` reads each channel page by page. `messages export` reads one stream of the messages that a selector
- * (conditions on users, channels and time) matches. Each line of that stream has a cursor: a token with which a new
- * request can continue after that line.
- *
- * An int result is an exit code (enum ctl_exit). */
+ * `export` reads each channel page by page. `messages export` reads one stream of the messages that a selector matches.
+ * Each line of that stream has a cursor, with which a new request can continue after that line. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `get`: shows messages, and the gaps between them. A seq is the number of a message in its channel. A
- * gap is a range of seqs whose messages are deleted, damaged or skipped. A seq is "skipped" if the server lists
- * nothing for it. A restore skips seqs, so that none is used twice.
- *
- * The server returns messages in pages. A window is the range of seqs that one argument asks for, or the newest
- * messages. An int result is an exit code (enum ctl_exit). */
+/* The command `get`: shows messages, and the gaps between them. A seq is "skipped" if the server lists nothing for it.
+ * A restore skips seqs, so that none is used twice. */
 #include "base/alloc.h"
 #include "base/utf8.h"
 #include "client/json.h"
@@ -164,7 +160,7 @@ struct pages {
     size_t count;
 };
 
-/* The messages from start to end, or the newest ones if start is 0. */
+/* The messages that one argument asks for: those from start to end, or the newest ones if start is 0. */
 struct window {
     uint64_t start, end;
     uint64_t limit; /* most messages to get; 0: the server's default */
@@ -345,7 +341,7 @@ static int write_output(struct ctl *ctl, struct get_output *output)
 /* `get CHANNEL [SEQ or START-END ...]`: prints the named messages, or the newest ones if only the channel is given. */
 int ctl_run_get(struct ctl *ctl)
 {
-    static const char *const headings[] = {">SEQ", "TIME", "FROM", "PAYLOAD"}; /* ">" aligns to the right */
+    static const char *const headings[] = {">SEQ", "TIME", "FROM", "PAYLOAD"};
     struct ctl_channel channel;
     struct why why = {0};
     uint64_t starts[CTL_WORDS_MAX] = {0}, ends[CTL_WORDS_MAX] = {0};

@@ -5,10 +5,9 @@
  * The main thread parses the input and distributes it to workers. A worker is a thread with one connection that
  * sends one request at a time. Each channel belongs to one worker, so its lines keep their order.
  *
- * A message without a seq gets an import position: the highest timestamp so far in its channel's input, and the
- * number of messages since that timestamp first appeared. The server keeps the highest import position of each
- * channel, and stores only messages above it (msg/apply/original.c). So every request can be repeated, and so can
- * the whole import.
+ * A message without a seq gets an import position: the highest timestamp so far in its channel's input, and the number
+ * of messages since that timestamp first appeared. The server keeps the highest import position of each channel, and
+ * stores only messages above it (msg/apply/original.c). So every request can be repeated, and so can the whole import.
  *
  * It follows that once a line is stored, an earlier line of its channel that has failed can never be stored. So
  * after a line has failed, no more lines of its channel are sent. If the channel of the failed line is unknown, the
@@ -17,11 +16,7 @@
  *
  * In a dry run, the server only checks the form of the lines, and the workers predict the results.
  *
- * Settings (retention limits, retention rules and blocked users) are applied last, because they could delete or
- * refuse messages of the input.
- *
- * A seq is the number of a message in its channel. A target is the import's state for one channel. An int result is
- * an exit code (enum ctl_exit). */
+ * Settings other than holds are applied last, because they could delete or refuse messages of the input. */
 #include "ctl/messages/import.h"
 
 #include "base/alloc.h"

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the command `import`: the state that its files share. import.c says how an import works.
- *
- * Terms: an item is a line with a message or a hole, and a target is a channel of the input. A seq is the number of
- * a message in its channel, and a hole is a range of seqs without messages. To settle an item is to count its
- * outcome (enum outcome), after which it is not sent again. */
+/* Private to the command `import`: the state that its files share. import.c says how an import works, and ../README.md
+ * has its terms. */
 #ifndef CTL_IMPORT_H
 #define CTL_IMPORT_H
 
@@ -28,14 +25,13 @@ enum {
     FLUSH_EVERY_LINES = 65536 /* partly filled batches are sent after this many input lines */
 };
 
-/* Hashes that identify a message regardless of its seq and time. A client_msg_no is an id that the sender has given
- * it. */
+/* Hashes that identify a message regardless of its seq and time. */
 struct fingerprint {
     uint64_t id_hash;      /* hash of sender and client_msg_no; 0 without a client_msg_no */
     uint64_t content_hash; /* hash of sender and payload */
 };
 
-/* An input line with a message, or with a hole: a range of deleted or skipped seqs. */
+/* An input line with a message or a hole. */
 struct import_item {
     uint64_t line; /* its number in the input, from 1 */
     struct import_target *target;
@@ -57,8 +53,7 @@ struct waiting_line {
     char text[]; /* the JSON object, without its closing brace */
 };
 
-/* A channel of the input. A "stray line" is a failed line whose channel is unknown: see track_stray_line in
- * import_input.c. */
+/* A channel of the input. */
 struct import_target {
     struct ctl_channel channel;
     struct import_worker *worker;

@@ -1,18 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An import sends the lines of a file to the server as messages. This file decides what to report for each line, for
- * example that it is a duplicate. If the line is not new, or in a dry run, that requires reading the channel from the
- * server. Thread: the channel's worker.
- *
- * Terms:
- * - An item is a line with a message or a hole, and its target is the import's state for its channel.
- * - A seq is the number of a message in its channel. A hole is a range of seqs without messages.
- * - To settle an item is to count its outcome (enum outcome), after which it is not sent again.
- * - The import position of a line is the highest timestamp so far in its channel, and the number of messages since that
- *   timestamp appeared. The server stores only lines after the highest position that it has seen.
- * - A fingerprint has two hashes of a message. id_hash covers its sender and its client_msg_no (an optional id that the
- *   sender gives it), and content_hash covers its sender and its payload.
- * - target->stored_fingerprints is for the server's messages.
- * - target->server_end says where the channel ends on the server. */
+/* Decides what an import reports for each line, for example that it is a duplicate. If the line is not new, or in a dry
+ * run, that requires reading the channel from the server. Thread: the channel's worker. */
 #include "ctl/messages/import.h"
 
 #include "base/hash.h"

@@ -1,21 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the input of `lethectl import`, one JSON object on each line, and hands the lines in batches to the threads
  * that send them to the server. Importing a file again must not store its messages twice. So the lines get import
- * positions, by which the server recognizes them. Thread: main.
- *
- * Terms:
- * - An item is a line with a message or a hole, and a target is the import's state for one channel.
- * - A seq is the number of a message in its channel. A hole is a range of seqs without messages.
- * - A worker is a thread that sends batches of items to the server.
- * - The import position of a line is the highest timestamp so far in its channel, and the number of messages since that
- *   timestamp appeared. The times 5, 5, 7 give the positions (5, 1), (5, 2), (7, 1). The server skips a line without
- *   a seq as imported before, unless its position is higher than all that the channel has had.
- * - An item is retimed if the import gives it another time than its own.
- * - A stray line is a failed line whose channel is unknown. If the user corrects it and imports the file again, the
- *   next lines of its channel can get higher positions than before. If they were sent, they are then stored twice.
- * - Waiting lines are kept back until their channel has a later timestamp, because they follow a stray line, or
- *   because the channel has had no timestamp yet.
- * - A setting is a line with retention limits, a retention rule, a legal hold or a blocked user. */
+ * positions (import.c), by which the server recognizes them: the times 5, 5, 7 give the positions (5, 1), (5, 2), (7,
+ * 1). Thread: main. */
 #include "ctl/messages/import.h"
 
 #include "base/alloc.h"
@@ -469,9 +456,9 @@ static void defer_setting(struct import *import, struct bytes text, struct impor
     list->items[list->count++] = setting;
 }
 
-/* Sends a line that describes a legal hold to the server. A hold protects channels from deletes and expiry. Other
- * settings are applied at the end of the import, but a hold cannot wait: old messages further down in the input could
- * expire as soon as they are stored. Returns false, and stops the import, if the hold cannot be set. */
+/* Sends a line that describes a legal hold to the server. Other settings are applied at the end of the import, but a
+ * hold cannot wait: old messages further down in the input could expire as soon as they are stored. Returns false, and
+ * stops the import, if the hold cannot be set. */
 static bool apply_hold(struct import *import, struct bytes text)
 {
     json_t *hold = NULL;

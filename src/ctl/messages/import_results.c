@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An import reads messages from a file, one per line, and sends them to the server. This file counts what became of
- * each line, reports failures and totals to the user, and stops an import that cannot continue. Thread: any.
- *
- * A hole is a line for a range of message numbers without messages. A setting is a line with retention limits, a
- * retention rule, a legal hold or a blocked user. After a line has failed, its channel is stopped: no later line of
- * it is sent. A stray line is a failed line whose channel is unknown. A target is the import's state for one
- * channel. */
+/* Counts what became of each line of an import, reports failures and totals to the user, and stops an import that
+ * cannot continue. Thread: any. */
 #include "ctl/messages/import.h"
 
 #include "ctl/common/show.h"
@@ -166,10 +161,10 @@ static void print_advice(const struct import *import)
         uint64_t line = import->strays.lines[i];
         const char *advice = "can still be added: correct or remove it";
 
-        /* A repeated import must not store a message twice. If a line has no seq (message number), the server
-         * recognizes it by its position, such as "the first message of this channel with this timestamp". Correcting a
-         * failed line above it could turn "first" into "second", and the message would be stored again. So a failed
-         * line may stay in its place only if no line below it was sent without a seq. */
+        /* A repeated import must not store a message twice. If a line has no seq, the server recognizes it by its
+         * position, such as "the first message of this channel with this timestamp". Correcting a failed line above it
+         * could turn "first" into "second", and the message would be stored again. So a failed line may stay in its
+         * place only if no line below it was sent without a seq. */
         if (line < import->last_sent_line_without_seq)
             advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
         fprintf(stderr, "line %" PRIu64 " %s, and import again\n", line, advice);

@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The worker threads of `lethectl import`, which loads messages from lines of JSON. A worker sends batches of lines to
- * the server until each line has an outcome, such as stored, duplicate or failed. At the end, it sets the retention
- * limits of its channels.
- *
- * Terms: an item is a line with a message or a hole (a range of seqs without messages), and its target is the
- * import's state for its channel. A seq is the number of a message in its channel. An item is settled once its
- * outcome is counted; until then it is sent again and again. A failed line stops its channel: no later line of it is
- * sent. In a dry run, the server only checks the form of the lines, and the worker predicts their outcomes. */
+/* The worker threads of `lethectl import`. A worker sends batches of lines to the server until each line has an
+ * outcome, such as stored, duplicate or failed. At the end, it sets the retention limits of its channels. */
 #include "ctl/messages/import.h"
 
 #include "client/json.h"

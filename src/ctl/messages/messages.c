@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `send`, `edit` and `channel list`.
- *
- * ctl->words has the arguments of the command. The payload is the content of a message. A seq is the number of a
- * message in its channel. An int result is an exit code (enum ctl_exit). */
+/* The commands `send`, `edit` and `channel list`. */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
@@ -127,8 +124,7 @@ int ctl_run_send(struct ctl *ctl)
 
         ctl_channel_path(&channel, "/messages", &path);
 
-        /* A retry is safe only with a client_msg_no, the sender's id for the message, by which the server recognizes
-         * one that it has stored. */
+        /* A retry is safe only with a client_msg_no. */
         const struct client_request request = {.method = CLIENT_POST,
                                                .path = buf_string(&path),
                                                .content_type = "application/json",
@@ -168,8 +164,7 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
     if (jtree_parse(buf_bytes(&reply->body), &json, &why) != OK)
         return ctl_fail(CTL_REFUSED, "%s: the reply is not valid: %s", reply->server, why.text);
 
-    /* With --erase, the user wants the old payload purged: removed from the files of every node. Say so if that has not
-     * finished yet. */
+    /* With --erase, the user wants the old payload purged. Say so if that has not finished yet. */
     bool is_purging = ctl->flags.is_erasing && !jtree_get_bool(json, "purged_everywhere", /* if absent */ true);
     if (ctl->is_json)
         ctl_append_tree(ctl, json, /* array name */ NULL, &out);
@@ -272,7 +267,6 @@ static int add_channel(const json_t *channel, void *arg)
 /* Gets the list of channels at path, up to --limit, and writes it as a table or as one JSON document. */
 static int show_channels(struct ctl *ctl, const char *path)
 {
-    /* A leading '>' aligns the column to the right. */
     static const char *const headings[] = {"CHANNEL",   ">SLOT",    ">FIRST", ">LAST",
                                            ">MESSAGES", ">DELETED", ">BYTES", "NEWEST"};
     struct channel_output output = {.table = client_table_new(headings, ARRAY_LEN(headings))};

@@ -1,14 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements settings.h: exports and imports channel limits, retention rules, legal holds and blocked users.
  *
- * Each of these is a setting, and is one line of JSON in an export:
- * - Limits say how old, how many or how large the messages of one channel may be.
- * - A rule sets such limits for all channels that match a filter.
- * - A hold protects the channels that match a filter from deletes and expiry.
- * - A block makes the server refuse the new messages of a user.
- *
- * An import never replaces a setting that the cluster has. An int result is an exit code (enum ctl_exit). The
- * functions of the import put the reason for a failure into setting->problem. */
+ * An import never replaces a setting that the cluster has. The functions of the import put the reason for a failure
+ * into setting->problem. */
 #include "ctl/messages/settings.h"
 
 #include "client/table.h"

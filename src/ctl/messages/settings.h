@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: exports and imports settings. A setting is a line of an export that holds the limits of a
- * channel, a retention rule, a legal hold, or a blocked user. docs/reference/import.md describes these lines.
+/* Private to the module: exports and imports settings. docs/reference/import.md describes their lines.
  * Thread: any, if each thread has its own client. */
 #ifndef CTL_SETTINGS_H
 #define CTL_SETTINGS_H

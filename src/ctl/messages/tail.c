@@ -2,9 +2,7 @@
 /* The command `tail`: shows a channel's newest messages and, with --follow, new ones from the server's stream. When
  * the stream breaks off, it is resumed after the last event, so nothing is lost or shown twice.
  *
- * A seq is the number of a message in its channel. A gap is a range of seqs without messages. It is "skipped" if its
- * seqs were never used. An int result is an exit code (enum ctl_exit). The functions without a result leave theirs
- * in tail->code. */
+ * The functions without a result leave theirs in tail->code. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"

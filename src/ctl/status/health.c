@@ -2,8 +2,7 @@
 /* The command `health`: checks that servers are alive or ready, or waits until the cluster is healthy.
  *
  * A server is one of the addresses that lethectl was given. It is alive if it answers, and ready if it can serve
- * requests. A slot is a shard of the channels, and a replica is its copy on one node. One replica is its leader. A
- * slot is degraded if it lacks a replica, or has one that is behind. An int result is an exit code (enum ctl_exit). */
+ * requests. A slot is degraded if it lacks a replica, or has one that is behind. */
 #include "ctl/common/show.h"
 #include "ctl/status/replicas.h"
 #include "sys/clock.h"

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `replica list`: lists every replica of every slot, as known to its leader. Also has the functions
- * for replicas that replicas.h declares.
- *
- * Terms: a slot is a shard of the channels, and a replica is its copy on one node. The leader is the replica that
- * orders the slot's writes, as entries of a log. The lag of a replica is the number of entries by which it is
- * behind. A transfer, or install, copies the slot's data to a replica that cannot catch up from the log. */
+ * for replicas that replicas.h declares. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -147,7 +143,6 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
 /* Runs `replica list`: prints a row for each replica, as a table or as JSON. */
 int ctl_run_replica_list(struct ctl *ctl)
 {
-    /* '>' aligns a column to the right. */
     static const char *const headings[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
                                            ">APPLIED", ">LAG",  "CHECKED", "TRANSFER"};
     json_t *slots = NULL;

@@ -1,17 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `status`: shows the state of the whole cluster, once or repeatedly.
- *
- * Terms:
- * - A slot is a shard of the channels, and a replica is its copy on one node.
- * - The leader is the replica that orders the slot's writes, as entries of a log. Only it knows the state of the
- *   others. A slot is leaderless if it has none, and unseen if its leader did not answer.
- * - The lag of a replica is the number of entries by which it is behind.
- * - A slot is degraded if it lacks a replica, or has one that is behind.
- * - An alarm is a problem that a node reports, and a job is work that runs in the background.
- * - The overview holds the server's replies for one refresh, and the counts that are made from them.
- *
- * A table heading that begins with ">" aligns its column to the right.
- * An int result is an exit code (enum ctl_exit). */
+/* The command `status`: shows the state of the whole cluster, once or repeatedly. */
 #include "base/alloc.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/plain.h"
@@ -230,8 +218,7 @@ static void append_backup(const json_t *cluster, struct buf *out)
         buf_append_string(out, "never: run 'lethectl backup' without --base\n");
 }
 
-/* Counts the nodes whose version has features that the cluster does not use yet. A feature level is a number that grows
- * with such features: each node reports the one that it supports, and the cluster the one that is enabled. */
+/* Counts the nodes whose version has features that the cluster does not use yet. */
 static size_t count_nodes_awaiting_finalize(const struct overview *overview)
 {
     uint64_t enabled_level = jtree_get_u64(overview->cluster, "feature_level", 0);
