@@ -2,10 +2,6 @@
 /* The HTTP client of the command line tools (client.h). Each client has one libcurl handle, which keeps the
  * connections to all servers open.
  *
- * Terms: An attempt sends one request to one server; client_call makes attempts until a server answers. A reply with
- * the status 503 says that the server has not applied the request. reply->faults has one line of text for each attempt
- * that failed. A reply is streamed if its body goes to request->on_data in pieces.
- *
  * libcurl repeats a request when a reused connection turns out to be dead. That is wrong for a write, which the
  * server may already have applied, so on_before_send prevents it unless the request may be repeated. */
 #include "client/client.h"

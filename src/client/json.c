@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads JSON replies for the command line tools (json.h), with the parser in text/jvalue.h. A node is one JSON value
- * in the parsed tree. The getters accept NULL for it, so that calls can be nested without checks. */
+/* Reads JSON replies for the command line tools (json.h), with the parser in text/jvalue.h. */
 #include "client/json.h"
 
 #include "base/alloc.h"

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Shows the progress of a command line tool on stderr (progress.h). On a terminal one line is redrawn; otherwise
- * each update is a new line. `done` is the number of units of work that are finished. */
+/* Shows the progress of a command line tool on stderr (progress.h). */
 #include "client/progress.h"
 
 #include "client/table.h"

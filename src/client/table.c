@@ -16,7 +16,7 @@ enum { COLUMNS_MAX = 32 };
 struct client_table {
     size_t columns;
     bool is_right_aligned[COLUMNS_MAX];
-    char **cells; /* owned; row by row, heads first */
+    char **cells; /* owned; row by row, headings first */
     size_t cells_count;
 };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The configuration of lethed. The options of config/options.h are set from defaults, a YAML file, the
- * environment and flags; later sources override earlier ones.
+/* The configuration of lethed. The options of config/options.h are set from defaults, a YAML file, the environment and
+ * flags; later layers override earlier ones.
  *
  *   file   --config FILE or LETHE_CONFIG; keys as printed by --print-config; unknown keys are errors
  *   env    LETHE_ and the key in capitals, with underscores for dots: LETHE_HTTP_LISTEN. With the suffix
@@ -80,11 +80,11 @@ const char *config_key(enum config_option option); /* such as "http.listen" */
 /* Appends the option's value as it is written in the YAML file. */
 void config_value_text(const struct config *config, enum config_option option, struct buf *out);
 const char *config_source_name(enum config_source source);
-/* Returns whether the option has the same value in both configurations. Its source does not matter. */
+/* Returns whether the option has the same value in both configurations. The layer that has set it does not matter. */
 bool config_is_equal(const struct config *a, const struct config *b, enum config_option option);
 bool config_is_reloadable(enum config_option option); /* whether SIGHUP applies a new value, without a restart */
 
-/* Swaps the values and sources of all reloadable options. A reload thus moves the new values into the running
+/* Swaps the values and layers of all reloadable options. A reload thus moves the new values into the running
  * configuration, and can undo that with a second call. */
 void config_exchange_reloadable(struct config *a, struct config *b);
 

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prints the configuration as YAML: the effective values for --print-config, and the annotated defaults from which
- * conf/lethe.yaml is generated.
- *
- * Terms: A key is the name of an option, such as "http.tls.key". Each word before its last one is a section, which
- * YAML shows as a heading with indented lines below it. The table of options keeps the options of a section
- * together. */
+ * conf/lethe.yaml is generated. */
 #include <string.h>
 
 #include "config/table.h"

@@ -2,9 +2,7 @@
 /* Validates the server's configuration after all options have been read: checks the syntax of addresses and lists, and
  * that the options fit together. It also parses cluster.members, and derives this node's name and addresses from it.
  *
- * Terms: A member is a node of the cluster; 'cluster.members' lists each one's name and the address at which the
- * other nodes reach it. A node listens on one address, and may advertise another for others to connect to. An option
- * that is not set is the empty string. */
+ * An option that is not set is the empty string. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -304,7 +302,7 @@ static bool is_origin(const char *text)
     return is_port_suffix(port_suffix);
 }
 
-/* Checks 'http.cors_origins', the web sites whose scripts may call the API: either "*" alone, or a list of origins. */
+/* Checks 'http.cors_origins': either "*" alone, or a list of origins. */
 static enum err check_origins(const struct config_list *list, struct why *why)
 {
     for (size_t i = 0; i < list->count; i++) {

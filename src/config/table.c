@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses, checks and prints the values of the server's configuration options, which options.h lists. The file, the
- * environment and the flags all set options through config_table_set.
- *
- * Terms: A key is the name of an option, such as "http.listen". Its row (struct config_row) describes it: type,
- * limits and help. Its field is the member of struct config that holds its value. A source is where a value comes
- * from: the default, the file, the environment or a flag. CONFIG_TABLE(X, X, X) expands the macro X once for each
- * option. */
+ * environment and the flags all set options through config_table_set. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -299,7 +294,7 @@ enum err config_table_set(struct config *config, enum config_option option, cons
     case CONFIG_IS_BOOL:
         err = set_bool(config, option, text, why);
         break;
-    case CONFIG_IS_LIST: /* this call records the source itself */
+    case CONFIG_IS_LIST: /* this call records the layer itself */
         return config_table_set_list_take(config, option, split_list(text), source, why);
     }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: the table of options as an array, and the parsing of values. Each source
- * (yaml.c, env.c, flags.c) finds the option and passes its text to config_table_set. Thread: main. */
+/* Private to the module: the table of options as an array, and the parsing of values. Each layer (yaml.c, env.c,
+ * flags.c) finds the option and passes its text to config_table_set. Thread: main. */
 #ifndef CONFIG_TABLE_H
 #define CONFIG_TABLE_H
 
@@ -80,7 +80,7 @@ MUST_USE enum err config_env_load(struct config *config, char *const *environmen
  * is the value of --config, borrowed from argv, or NULL. */
 MUST_USE enum err config_flags_load(struct config *config, int argc, char *const *argv, enum config_action *ret_action,
                                     const char **ret_file, struct why *why);
-/* Checks the rules that the table of options cannot express, after all sources are read. Also completes the
+/* Checks the rules that the table of options cannot express, after all layers are read. Also completes the
  * configuration: fills config->members, derives this node's name and addresses, and adds warnings. */
 MUST_USE enum err config_rules_check(struct config *config, struct why *why);
 /* Derives thread counts and memory limits from the size of the machine. Those that are also options keep a value that

@@ -3,11 +3,7 @@
  *
  * The keys above a value, joined by dots, are the key of the option: `http: {listen: x}` and
  * `http.listen: x` are equal. Errors have a line and column. Duplicate options, unknown keys, anchors,
- * aliases and multiple documents are errors.
- *
- * Terms: libyaml delivers the file as a series of events, such as the start of a mapping or a scalar (a single
- * value); loader->event is the current one. A section is a mapping that groups options, such as `http`.
- * loader->key_path has the keys that lead to the current event, joined by dots. */
+ * aliases and multiple documents are errors. */
 #include "config/table.h"
 
 #include "base/alloc.h"
