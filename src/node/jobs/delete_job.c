@@ -590,9 +590,9 @@ enum lookup_outcome {
     LOOKUP_FAILED,          /* stops the node */
 };
 
-/* Decides whether the result of a finished background lookup can be used. The lookup may have failed, or the slot may
- * have changed while it ran. There are two kinds of lookups: a listing reads the slot's running jobs from the store,
- * and a search finds the next messages or channels that lookup->job must remove. */
+/* Decides whether the result of a finished lookup can be used. The lookup may have failed, or the slot may have changed
+ * while it ran. There are two kinds of lookups: a listing reads the slot's running jobs from the store, and a search
+ * finds the next messages or channels that lookup->job must remove. */
 static enum lookup_outcome outcome_of(const struct group *group, const struct lookup *lookup)
 {
     bool is_listing = lookup->kind == LOOKUP_LIST_JOBS;
@@ -673,8 +673,8 @@ static void start_lookup(struct group *group, struct lookup *lookup, enum lookup
     background_submit(group->node, &lookup->background);
 }
 
-/* Begins a step of the job: starts the background lookup that finds its next messages or channels, from where the
- * scan has got to. The job covers only what was written before its BEGIN, at job->begin_index. */
+/* Begins a step of the job: starts the lookup that finds its next messages or channels, from where the scan has got to.
+ * The job covers only what was written before its BEGIN, at job->begin_index. */
 static void start_step(struct group *group, struct lookup *lookup, struct running_job *job)
 {
     assert(group->applied >= led_slot_of(group)->last_proposed_index); /* else it would find the same messages again */
@@ -817,7 +817,7 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
     return ret;
 }
 
-/* Starts the slot's next background lookup: the listing of its jobs if that is needed, or else a step of one job.
+/* Starts the slot's next lookup: the listing of its jobs if that is needed, or else a step of one job.
  *
  * The node runs only one lookup at a time, so the caller tries the slots in turn. Returns true if the caller must stop
  * at this slot, because the slot has started a lookup or is briefly waiting to start one. */

@@ -11,8 +11,8 @@ struct group;
 /* Creates a node's state for running delete jobs. `slots` is the number of slots. */
 struct delete_jobs_work *delete_jobs_new(uint32_t slots);
 
-/* Frees a node's state for running delete jobs, and the jobs in it. `slots` is the number of slots. The background
- * lookup (work->lookup) must not be queued or running. */
+/* Frees a node's state for running delete jobs, and the jobs in it. `slots` is the number of slots. No lookup may be
+ * queued or running. */
 void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots);
 /* Call it once a second: makes the next turn check all slots for work. */
 void delete_jobs_each_second(struct node *node);
