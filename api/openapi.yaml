@@ -7,6 +7,7 @@ info:
   version: '1'
   summary: A clustered message store in which deleted messages never come back.
   description: >-
+    `docs/glossary.md` defines the terms, such as seq, slot and purge.
     HEAD is supported wherever GET is. OPTIONS returns the allowed methods in `Allow`, and answers preflight
     requests of origins in `http.cors_origins`. With a channel in its path, it also returns `Lethe-Leader`.
     Unknown and repeated query parameters, unknown JSON members and
@@ -3373,7 +3374,7 @@ components:
     ImportPosition:
       type: object
       description: >-
-        The place of a message in the history that it is imported from. Marks are ordered by `timestamp`, then by `count`.
+        The place of a message in the history that it is imported from. Positions are ordered by `timestamp`, then by `count`.
         A channel keeps the highest one. A message with a position and without `message_seq` is stored only if its position is
         higher; otherwise it is a duplicate with `message_seq` 0. If its time is too early, it gets that of the last
         message. If its user is blocked, it becomes a hole. It gets 409 if a forgotten channel had the name, and
@@ -4012,7 +4013,7 @@ components:
             `last_seq` does not change.
         before:
           type: string
-          description: RFC 3339, milliseconds since 1970, or a duration before now like -30d. A number needs no quotes.
+          description: Deletes the messages from before this time, such as -30d. A number needs no quotes.
         reason:
           type: string
           minLength: 0
@@ -6103,9 +6104,7 @@ components:
           description: only in channels whose ids begin so
         before:
           type: string
-          description: >-
-            Only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d.
-            A number needs no quotes.
+          description: Only messages from before this time, such as -30d. A number needs no quotes.
         all:
           type: boolean
           description: every message of the cluster. It must be true if there is no condition, and only then
@@ -6136,9 +6135,7 @@ components:
           description: only in channels whose ids begin so
         before:
           type: string
-          description: >-
-            Only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d.
-            A number needs no quotes.
+          description: Only messages from before this time, such as -30d. A number needs no quotes.
         all:
           type: boolean
           description: every message of the cluster. It must be true if there is no condition, and only then
@@ -6951,7 +6948,7 @@ components:
     since:
       name: since
       in: query
-      description: 'Only items from this time on: RFC 3339, milliseconds since 1970, or a duration before now like -1h.'
+      description: Only items from this time on, such as -1h.
       schema:
         type: string
       example: -1h
