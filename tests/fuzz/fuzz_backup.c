@@ -57,7 +57,7 @@ static bool play(struct store *store, struct msg *msg, uint8_t round)
     return ret;
 }
 
-/* change: the file, the row, the part of the row, the place in that part, and the new byte. */
+/* change: the file, the row, the part of the row, the offset in that part, and the new byte. */
 static bool change_row(const uint8_t *change, struct buf *key, struct buf *value)
 {
     struct buf *part = change[2] % 4 == 0 ? key : value;

@@ -303,9 +303,8 @@ static int64_t take_kept(struct run *run, struct rig *rig)
     return (int64_t)below(run, memdisk_unsynced_batches(rig->disk) % 255 + 1);
 }
 
-/* Restarts the leader, after a power cut or with everything that was written, and applies the
- * rest from its log. Not during a catch-up, because its source reads a snapshot of the open
- * store. */
+/* Restarts the leader, after a power cut or with everything that was written, and applies the rest from its log. Not
+ * during a catch-up, because its sender reads a snapshot of the open store. */
 static void do_leader_restart(struct run *run)
 {
     struct rig *leader = &run->pair.leader;
@@ -365,7 +364,7 @@ static void do_away(struct run *run)
         run->is_away[slot] = true;
 }
 
-/* The delete records are gone, so the source refuses a delta. */
+/* The delete records are gone, so the sender refuses a delta. */
 static void refuse_delta(struct run *run, uint32_t slot, uint64_t base)
 {
     struct msg_source *source;

@@ -1,11 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Compares the history of all calls with the data of the stopped nodes: rules C1 to C9, D, M, P, R and X.
 
-The *witness* of a channel is everything that was ever applied to it, in log order. It is read from the
-dumps. A dedup record outlives its message and has its seq and log index, message rows have theirs, and
-the delete log has every delete. Replaying the witness in the model gives the state at every index. Each
-reply names its index and is compared with the state there, so the time that a check takes grows only
-linearly with the history.
+The witness (tests/cluster/README.md) is read from the dumps. A dedup record outlives its message and has its seq and
+log index, message rows have theirs, and the delete log has every delete. Each reply names its index and is compared
+with the model's state there, so the time that a check takes grows only linearly with the history.
 
   C1 no deleted message returns
   C2 a delete covers all that was requested, and nothing else

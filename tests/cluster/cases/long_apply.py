@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A node needs more than 30 seconds for one disk job, because its entries are expensive. The disk works, so the node
-must not exit. The job is the one after the first elections, which has an entry for each slot."""
+must not exit. The batch is the one after the first elections, which has an entry for each slot."""
 from tests.lib import PATIENCE
 from tests.lib.context import expect, wait_until
 from tests.lib.members import ask

@@ -109,7 +109,7 @@ void memdisk_unspoil(struct memdisk *disk); /* the block can be read again */
 void memdisk_compact(struct memdisk *disk, enum store_family family);
 /* Flips a bit of the Raft log, so many bytes before its end. Returns false if the log is shorter. */
 bool memdisk_flip_log(struct memdisk *disk, uint64_t back, unsigned bit);
-uint64_t memdisk_log_end(struct memdisk *disk); /* place of its end in its last file */
+uint64_t memdisk_log_end(struct memdisk *disk); /* offset of its end in its last file */
 /* Stores the value of one row under the key of another one. Returns false if there are fewer
  * than two rows. */
 bool memdisk_misplace(struct memdisk *disk, enum store_family family, uint64_t from, uint64_t to);

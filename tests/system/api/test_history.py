@@ -422,7 +422,7 @@ def test_tools_read_the_deepest_payload(daemon):
 
 
 def test_places_of_readers(_daemon):
-    """An EventSource that finds no place receives a retry time. A place is free soon after its client has left."""
+    """An EventSource that finds no capacity receives a retry time. Capacity is free soon after a client has left."""
 
     def ask(target, accept="*/*"):
         sock = socket.create_connection(("127.0.0.1", daemon.port), timeout=40)

@@ -267,7 +267,7 @@ START_TEST(silent_connections_cannot_fill_the_lobby)
         unit_clock_add(HTTP_LOBBY_GRACE_MS);
     ck_assert_int_eq(probe->status, 200);
     ck_assert(client_has(probe, "Connection: close\r\n"));
-    ck_assert(!is_readable(&silent[0])); /* it has the place of a client */
+    ck_assert(!is_readable(&silent[0])); /* it counts as a client */
     for (int i = 0; i <= COUNT; i++)
         client_close(&silent[i]);
     free(silent);
@@ -287,7 +287,7 @@ static int ask_from(const char *source, const char *method, const char *target, 
     return status;
 }
 
-/* One client address cannot take all connections and places of readers, however busy they are. */
+/* One client address cannot take all capacity for connections and readers, however busy they are. */
 START_TEST(one_address_leaves_connections)
 {
     enum { LIMIT = 16 };

@@ -187,7 +187,7 @@ START_TEST(connects_after_a_long_pause)
     unit_clock_add(1000);
     client_open(&client, http_address(http));
     unit_wait_for(http->loops[0].idle_count == 1);
-    unit_clock_add(350); /* longer than the interval between sweeps */
+    unit_clock_add(350); /* longer than the interval at which deadlines are checked */
     usleep(350000);
     ck_assert_int_eq(client_ask(&client, "GET", "/livez", NULL, NULL), 200);
     unit_clock_run();
@@ -225,8 +225,8 @@ START_TEST(unread_reply)
 }
 END_TEST
 
-/* A tail that is not read is disconnected and releases its place. A tail that is read may last
- * longer than `reply_timeout`. */
+/* A tail that is not read is disconnected and releases its capacity. A tail that is read may last longer than
+ * `reply_timeout`. */
 START_TEST(unread_tail)
 {
     enum { PAYLOAD = 1000000, COUNT = 12 };
@@ -267,7 +267,7 @@ START_TEST(unread_tail)
     for (ssize_t len; (len = recv(lazy.fd, chunk, sizeof(chunk), 0)) > 0;)
         got += (size_t)len;
     ck_assert_uint_lt(got, (uint64_t)PAYLOAD * COUNT); /* disconnected; this is what the kernel had buffered */
-    client_open(&sender, http_address(http));          /* the place is free again */
+    client_open(&sender, http_address(http));          /* the capacity is free again */
     ck_assert_int_eq(client_ask(&sender, "POST", "/v1/channels:sync?wait=10ms", "Content-Type: application/json\r\n",
                                 "{\"channels\":[]}"),
                      200);

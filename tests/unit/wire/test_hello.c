@@ -74,7 +74,7 @@ START_TEST(invalid_hellos_are_refused)
     gen_hello(&rng, &arena, &hello);
     hello.cluster_id = bytes_of_string("blue");
     hello.lane = HELLO_LANE_MAIN;
-    /* One byte for each number, so that the fields have fixed places. */
+    /* One byte for each number, so that the fields have fixed offsets. */
     hello.version_min = hello.version_max = 1;
     hello.node = hello.to = hello.incarnation = hello.boot = 1;
     hello.feature_level = hello.slot_count = 1;
