@@ -116,7 +116,7 @@ struct config_list {
     NODE(cluster_tls_revoked, "cluster.tls.revoked", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with certificate revocation lists. It is read again when it changes, and connections to revoked nodes are closed. Empty: none.") \
     NODE(log_keep_applied, "cluster.raft_log_retention.keep_applied_logs", NUMBER, 100000, 0, 1000000000, "entries", RELOAD, \
-      "Minimum number of entries to keep after they are applied, that is, carried out on the stored data.") \
+      "Minimum number of entries to keep after they are applied.") \
     NODE(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, 48, 0, 87600, "hours", RELOAD, \
       "Minimum time to keep entries.") \
     NODE(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, 10000, 0, 1000000000, "entries", RELOAD, \
