@@ -113,16 +113,16 @@ void client_table_addf(struct client_table *table, const char *format, ...)
     client_table_add(table, bytes_of_string(text));
 }
 
-struct client_table *client_table_new(const char *const *heads, size_t count)
+struct client_table *client_table_new(const char *const *headings, size_t count)
 {
     assert(count > 0 && count <= COLUMNS_MAX);
 
     struct client_table *table = alloc_zero(sizeof(*table));
     table->columns = count;
     for (size_t i = 0; i < count; i++) {
-        bool has_marker = heads[i][0] == '>';
+        bool has_marker = headings[i][0] == '>';
         table->is_right_aligned[i] = has_marker;
-        client_table_add(table, bytes_of_string(has_marker ? heads[i] + 1 : heads[i]));
+        client_table_add(table, bytes_of_string(has_marker ? headings[i] + 1 : headings[i]));
     }
     return table;
 }

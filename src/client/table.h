@@ -9,8 +9,8 @@
 
 struct client_table;
 
-/* Creates a table whose first row is `heads`. A heading that begins with '>' aligns its column to the right. */
-struct client_table *client_table_new(const char *const *heads, size_t count);
+/* Creates a table whose first row is `headings`. A heading that begins with '>' aligns its column to the right. */
+struct client_table *client_table_new(const char *const *headings, size_t count);
 void client_table_free(struct client_table *table); /* may be NULL */
 /* Adds the next cell, row by row. */
 void client_table_add(struct client_table *table, struct bytes text);

@@ -18,14 +18,14 @@
 enum { ROUNDS_MAX = 200, EXAMINED_MAX = 1000 };
 
 struct job_candidate {
-    struct msg_job_place place;
+    struct msg_job_place sort_key;
     struct bytes id; /* in the arena */
 };
 
 struct delete_job_listing {
     struct job_reading reading; /* must be the first member. Step 1 uses its `scan` too */
     struct job_list *list;
-    enum msg_jobs_list source; /* which of its lists of jobs each slot takes the candidates from */
+    enum msg_jobs_list jobs_index; /* which of its lists of jobs each slot takes the candidates from */
     struct consumers consumers;
     bool has_consumers;                                  /* false: slot 0 could not be read */
     uint32_t rounds_count, examined_count, listed_count; /* of this page: rounds, candidates, and listed jobs */
@@ -59,8 +59,9 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
     struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with its scan */
     struct request *req = listing->reading.req;
     (void)limit; /* add_candidates limits the size of a round */
-    *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
-                              .jobs = {.slot = slot, .list = listing->source, .below = listing->list->resume_below}};
+    *ret =
+        (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
+                           .jobs = {.slot = slot, .list = listing->jobs_index, .below = listing->list->resume_below}};
     ret->jobs.skips_damaged = true;
 
     /* A token that is limited to some channels sees only the jobs that it has started. */
@@ -69,17 +70,17 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
 
     /* The list of "open" jobs includes those that a consumer has not confirmed yet. To find them, the slot must know
      * how far the consumers are. */
-    if (listing->source == MSG_JOBS_OPEN) {
+    if (listing->jobs_index == MSG_JOBS_OPEN) {
         ret->jobs.consumers = job_parts_consumer_progress(&listing->reading, slot);
         ret->jobs.consumers_count = listing->consumers.count;
     }
 }
 
 /* Notes that candidates below this sort key may be missing from this round. The horizon is the highest such key. */
-static void raise_horizon(struct delete_job_listing *listing, struct msg_job_place place)
+static void raise_horizon(struct delete_job_listing *listing, struct msg_job_place sort_key)
 {
-    if (!listing->has_horizon || msg_job_place_is_below(listing->horizon, place))
-        listing->horizon = place;
+    if (!listing->has_horizon || msg_job_place_is_below(listing->horizon, sort_key))
+        listing->horizon = sort_key;
     listing->has_horizon = true;
 }
 
@@ -87,7 +88,8 @@ static void raise_horizon(struct delete_job_listing *listing, struct msg_job_pla
 static int compare_highest_first(const void *a, const void *b)
 {
     const struct job_candidate *one = a, *other = b;
-    return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
+    return msg_job_place_is_below(one->sort_key, other->sort_key) -
+           msg_job_place_is_below(other->sort_key, one->sort_key);
 }
 
 /* Merges the jobs that one slot has offered in step 1 into listing->candidates. The candidates stay sorted, highest
@@ -98,7 +100,7 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
     /* Several slots can offer the same job. Add only those that are new. */
     uint32_t old_count = listing->candidates_count;
     for (uint32_t i = 0; i < MIN(page->count, (uint32_t)MSG_JOBS_PAGE_MAX); i++) {
-        struct job_candidate candidate = {.place = msg_job_place_of(listing->source, &page->items[i])};
+        struct job_candidate candidate = {.sort_key = msg_job_place_of(listing->jobs_index, &page->items[i])};
         if (bsearch(&candidate, listing->candidates, old_count, sizeof(candidate), compare_highest_first) != NULL)
             continue;
         candidate.id = arena_copy(&req->arena, page->items[i].job);
@@ -114,7 +116,7 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
 
     /* If there are too many candidates for one round, it ends at the last one that fits. */
     if (listing->candidates_count > MSG_JOBS_PAGE_MAX) {
-        raise_horizon(listing, listing->candidates[MSG_JOBS_PAGE_MAX - 1].place);
+        raise_horizon(listing, listing->candidates[MSG_JOBS_PAGE_MAX - 1].sort_key);
         listing->candidates_count = MSG_JOBS_PAGE_MAX;
     }
     if (!listing->has_horizon)
@@ -122,7 +124,7 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
 
     /* Drop the candidates below the horizon. A later round finds them again. */
     while (listing->candidates_count > 0 &&
-           msg_job_place_is_below(listing->candidates[listing->candidates_count - 1].place, listing->horizon))
+           msg_job_place_is_below(listing->candidates[listing->candidates_count - 1].sort_key, listing->horizon))
         listing->candidates_count--;
 }
 
@@ -195,7 +197,7 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
      * - Otherwise all jobs have been examined. has_more is false, and resume_below has no meaning. */
     bool has_candidates_left = examined_count < listing->candidates_count;
     list->has_more = has_candidates_left || listing->has_horizon;
-    list->resume_below = has_candidates_left ? listing->candidates[examined_count - 1].place : listing->horizon;
+    list->resume_below = has_candidates_left ? listing->candidates[examined_count - 1].sort_key : listing->horizon;
 
     bool is_page_done = !list->has_more || listing->listed_count == list->limit;
     bool has_reached_work_limit = listing->rounds_count == ROUNDS_MAX || listing->examined_count >= EXAMINED_MAX;
@@ -245,7 +247,7 @@ static void begin_round(struct request *req)
     /* Every job is created in slot 0 first, and then in the other slots. So slot 0 is enough for the index of all jobs
      * (NEWEST), and for the index of jobs that some slot may lack (PARTIAL). The other indexes select jobs by the state
      * of their part, which differs from slot to slot. */
-    bool needs_all_slots = listing->source != MSG_JOBS_NEWEST && listing->source != MSG_JOBS_PARTIAL;
+    bool needs_all_slots = listing->jobs_index != MSG_JOBS_NEWEST && listing->jobs_index != MSG_JOBS_PARTIAL;
     listing->candidates_count = 0;
     listing->has_horizon = false;
 
@@ -283,7 +285,7 @@ static void on_consumers_read(struct request *req)
  *
  * A job is "running" until all replicas have applied its end, so it is in UNAPPLIED. A job has "failed" if it did not
  * begin in all slots, so it is in PARTIAL. NEWEST has all jobs. */
-static enum msg_jobs_list source_for(const struct job_list *list)
+static enum msg_jobs_list jobs_index_for(const struct job_list *list)
 {
     if (list->filter == JOB_FILTER_OPEN)
         return MSG_JOBS_OPEN;
@@ -311,7 +313,7 @@ void delete_jobs_list(struct request *req, struct job_list *list)
     listing->reading.skips_damaged = true;
     listing->reading.consumers = &listing->consumers;
     listing->list = list;
-    listing->source = source_for(list);
+    listing->jobs_index = jobs_index_for(list);
 
     /* The reply says for each job whether all consumers have confirmed it. So fetch the consumers first. */
     confirmations_read_consumers(req, on_consumers_read);

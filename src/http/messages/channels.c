@@ -118,20 +118,20 @@ enum {
 };
 
 /* The sort key of a channel in the list: the latest time first, and then by name. */
-struct rank {
+struct sort_key {
     uint64_t time_ms; /* 0 in a list by name */
     struct channel channel;
 };
 
 /* A sort key with its own copy of the channel id, so that it outlives the answer that it came from. */
-struct kept_rank {
-    struct rank rank; /* an empty channel id means no key */
+struct kept_key {
+    struct sort_key key; /* an empty channel id means no key */
     uint8_t id[CHANNEL_ID_MAX_BYTES];
 };
 
 /* A channel that may be on the page, with the JSON object that the reply would have for it. */
-struct ranked_channel {
-    struct rank rank;
+struct candidate {
+    struct sort_key key;
     struct bytes json;
 };
 
@@ -141,17 +141,17 @@ struct channels_state {
     struct bytes prefix;
     bool is_by_time, includes_empty, includes_first_message;
     uint64_t scope;
-    struct rank previous_page_last; /* from the cursor; has an empty id on the first page */
-    uint32_t first_piece_limit;     /* limit of the first query (piece) in each slot */
-    uint32_t piece_limit;           /* limit of the next query in scan.slot */
-    struct kept_rank last_read;     /* the last channel that was read in scan.slot */
-    struct kept_rank bound;         /* this channel and all later ones do not fit on the page */
+    struct sort_key previous_page_last; /* from the cursor; has an empty id on the first page */
+    uint32_t first_piece_limit;         /* limit of the first query (piece) in each slot */
+    uint32_t piece_limit;               /* limit of the next query in scan.slot */
+    struct kept_key last_read;          /* the last channel that was read in scan.slot */
+    struct kept_key bound;              /* this channel and all later ones do not fit on the page */
     /* In a list by name: a slot had too many empty channels to skip, and was read only as far as this channel. So the
      * page ends here, full or not. */
-    struct kept_rank horizon;
+    struct kept_key horizon;
     uint32_t channels_read_count;                    /* channels that were read in all slots */
     uint32_t empty_skipped_count, empty_skipped_max; /* in scan.slot, and the limit for one slot */
-    struct ranked_channel *candidates;               /* in request_scratch, with their strings */
+    struct candidate *candidates;                    /* in request_scratch, with their strings */
     uint32_t candidates_count, candidates_capacity;
     uint64_t candidates_bytes; /* the total length of their JSON */
     /* For include_first_message: */
@@ -167,7 +167,7 @@ enum {
     SCOPE_TYPE_STEP = 8192 /* above any slot + 1, so that each pair of type and slot gives another scope */
 };
 
-static int compare_ranks(const struct rank *a, const struct rank *b)
+static int compare_keys(const struct sort_key *a, const struct sort_key *b)
 {
     if (a->time_ms != b->time_ms)
         return a->time_ms > b->time_ms ? -1 : 1;
@@ -178,41 +178,41 @@ static int compare_ranks(const struct rank *a, const struct rank *b)
 
 static int compare_candidates(const void *a, const void *b)
 {
-    return compare_ranks(&((const struct ranked_channel *)a)->rank, &((const struct ranked_channel *)b)->rank);
+    return compare_keys(&((const struct candidate *)a)->key, &((const struct candidate *)b)->key);
 }
 
 /* Stores the key in *kept, with a copy of its channel id. */
-static void copy_rank(struct kept_rank *kept, struct rank rank)
+static void copy_key(struct kept_key *kept, struct sort_key key)
 {
-    memcpy(kept->id, rank.channel.id.data, rank.channel.id.len);
-    kept->rank = rank;
-    kept->rank.channel.id.data = kept->id;
+    memcpy(kept->id, key.channel.id.data, key.channel.id.len);
+    kept->key = key;
+    kept->key.channel.id.data = kept->id;
 }
 
-static bool has_rank(const struct kept_rank *kept)
+static bool has_key(const struct kept_key *kept)
 {
-    return kept->rank.channel.id.len > 0;
+    return kept->key.channel.id.len > 0;
 }
 
-static bool is_past_horizon(const struct channels_state *state, const struct rank *rank)
+static bool is_past_horizon(const struct channels_state *state, const struct sort_key *key)
 {
-    return has_rank(&state->horizon) && compare_ranks(rank, &state->horizon.rank) > 0;
+    return has_key(&state->horizon) && compare_keys(key, &state->horizon.key) > 0;
 }
 
 /* Returns whether a channel is known to sort after the end of the page. */
-static bool is_beyond_page(const struct channels_state *state, const struct rank *rank)
+static bool is_beyond_page(const struct channels_state *state, const struct sort_key *key)
 {
-    return is_past_horizon(state, rank) || (has_rank(&state->bound) && compare_ranks(rank, &state->bound.rank) >= 0);
+    return is_past_horizon(state, key) || (has_key(&state->bound) && compare_keys(key, &state->bound.key) >= 0);
 }
 
 /* Adds a copy of item to the candidates. */
-static void add_candidate(struct request *req, struct channels_state *state, struct ranked_channel item)
+static void add_candidate(struct request *req, struct channels_state *state, struct candidate item)
 {
     struct arena *arena = request_scratch(req);
     if (state->candidates_count == state->candidates_capacity)
         state->candidates =
             arena_grow(arena, state->candidates, state->candidates_count, &state->candidates_capacity, sizeof(item));
-    item.rank.channel.id = arena_copy(arena, item.rank.channel.id);
+    item.key.channel.id = arena_copy(arena, item.key.channel.id);
     item.json = arena_copy(arena, item.json);
     state->candidates[state->candidates_count++] = item;
     state->candidates_bytes += item.json.len;
@@ -224,13 +224,13 @@ static void add_candidate(struct request *req, struct channels_state *state, str
 static void trim_candidates(struct request *req, struct channels_state *state)
 {
     struct arena old_arena = *request_scratch(req); /* holds the candidates */
-    struct ranked_channel *sorted = state->candidates;
+    struct candidate *sorted = state->candidates;
     uint32_t sorted_count = state->candidates_count;
     if (sorted_count == 0)
         return;
 
     qsort(sorted, sorted_count, sizeof(*sorted), compare_candidates);
-    while (sorted_count > 0 && is_past_horizon(state, &sorted[sorted_count - 1].rank))
+    while (sorted_count > 0 && is_past_horizon(state, &sorted[sorted_count - 1].key))
         sorted_count--;
 
     /* The candidates are in the request's scratch arena, which cannot free single items. So start a new arena and an
@@ -242,7 +242,7 @@ static void trim_candidates(struct request *req, struct channels_state *state)
            state->candidates_bytes < HTTP_REPLY_MAX_BYTES)
         add_candidate(req, state, sorted[state->candidates_count]); /* raises the count and the bytes */
     if (state->candidates_count < sorted_count)
-        copy_rank(&state->bound, sorted[state->candidates_count].rank);
+        copy_key(&state->bound, sorted[state->candidates_count].key);
     arena_done(&old_arena);
 }
 
@@ -251,7 +251,7 @@ static void trim_candidates(struct request *req, struct channels_state *state)
 static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
-    bool continues_slot = slot == scan->slot && has_rank(&state->last_read);
+    bool continues_slot = slot == scan->slot && has_key(&state->last_read);
     (void)limit; /* state->first_piece_limit and state->piece_limit are used instead */
     *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
                               .channels = {.slot = slot,
@@ -262,7 +262,7 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     /* A slot returns its channels by name. So a list by name begins after the previous page, but a list by time must
      * read the slot from its beginning. */
     if (continues_slot)
-        ret->channels.after = state->last_read.rank.channel;
+        ret->channels.after = state->last_read.key.channel;
     else if (!state->is_by_time)
         ret->channels.after = state->previous_page_last.channel;
 }
@@ -272,28 +272,29 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
  *
  * Returns the sort key of the answer's last channel, added or not: the next query of the slot continues after that
  * channel. For an empty answer, the key has an empty id. */
-static struct rank add_candidates(struct request *req, struct channels_state *state, const struct msg_channels *found)
+static struct sort_key add_candidates(struct request *req, struct channels_state *state,
+                                      const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
     struct buf json = BUF_INIT;
-    struct rank rank = {0};
+    struct sort_key key = {0};
     for (uint32_t i = 0; i < found->count; i++) {
         const struct msg_channel *channel = &found->channels[i];
-        rank = (struct rank){state->is_by_time ? channel->last_timestamp_ms : 0, channel->channel};
+        key = (struct sort_key){state->is_by_time ? channel->last_timestamp_ms : 0, channel->channel};
         bool has_cursor = state->previous_page_last.channel.id.len > 0;
-        bool is_on_earlier_page = has_cursor && compare_ranks(&rank, &state->previous_page_last) <= 0;
+        bool is_on_earlier_page = has_cursor && compare_keys(&key, &state->previous_page_last) <= 0;
         bool is_skipped_as_empty = channel->message_count == 0 && !state->includes_empty;
         if (is_skipped_as_empty)
             state->empty_skipped_count++;
-        if (is_on_earlier_page || is_skipped_as_empty || is_beyond_page(state, &rank))
+        if (is_on_earlier_page || is_skipped_as_empty || is_beyond_page(state, &key))
             continue;
 
         buf_clear(&json);
         write_channel(req, &json, channel, slot_scan_call(scan)->leader, /* is_listed */ true);
-        add_candidate(req, state, (struct ranked_channel){rank, buf_bytes(&json)});
+        add_candidate(req, state, (struct candidate){key, buf_bytes(&json)});
     }
     buf_done(&json);
-    return rank;
+    return key;
 }
 
 /* Returns whether the candidates exceed a page by more than a quarter, in number or in bytes. Trimming sorts and
@@ -310,7 +311,7 @@ static bool should_trim(const struct channels_state *state)
 static void add_piece_and_advance(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
-    struct rank last = add_candidates(req, state, found);
+    struct sort_key last = add_candidates(req, state, found);
     state->piece_limit = MIN(2 * found->count, HTTP_PIECE_ITEMS); /* each piece is twice as large as the last */
     state->channels_read_count += found->count;
     if (should_trim(state))
@@ -327,15 +328,15 @@ static void add_piece_and_advance(struct request *req, struct channels_state *st
      * end at the last channel read (the horizon), or it could miss unread channels of this slot. A list by time cannot
      * stop early, because any unread channel may sort first. */
     if (scan->has_more_items && !state->is_by_time && state->empty_skipped_count >= state->empty_skipped_max) {
-        copy_rank(&state->horizon, last);
+        copy_key(&state->horizon, last);
         scan->has_more_items = false;
     }
 
     /* Note where this slot continues, or reset the state for the next slot. */
     if (scan->has_more_items) {
-        copy_rank(&state->last_read, last);
+        copy_key(&state->last_read, last);
     } else {
-        state->last_read.rank = (struct rank){0};
+        state->last_read.key = (struct sort_key){0};
         state->empty_skipped_count = 0;
     }
 }
@@ -370,7 +371,7 @@ static void send_page(struct request *req, struct channels_state *state)
 
     /* Normally the next page begins after the last channel of this one. */
     if (state->candidates_count > 0) {
-        const struct rank *last = &state->candidates[state->candidates_count - 1].rank;
+        const struct sort_key *last = &state->candidates[state->candidates_count - 1].key;
         next.numbers[CURSOR_TIME] = last->time_ms;
         next.numbers[CURSOR_TYPE] = last->channel.type;
         next.name = last->channel.id;
@@ -382,20 +383,20 @@ static void send_page(struct request *req, struct channels_state *state)
      * If the page ends at the horizon, the next page continues from there. For example, its last channel is "c", and
      * the empty channels "d" to "m" were skipped: continuing after "c" would only read those again. CURSOR_TIME stays
      * 0, because only a list by name has a horizon. */
-    bool is_full = has_rank(&state->bound) && !is_past_horizon(state, &state->bound.rank);
-    if (!is_full && has_rank(&state->horizon)) {
-        next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
-        next.name = state->horizon.rank.channel.id;
+    bool is_full = has_key(&state->bound) && !is_past_horizon(state, &state->bound.key);
+    if (!is_full && has_key(&state->horizon)) {
+        next.numbers[CURSOR_TYPE] = state->horizon.key.channel.type;
+        next.name = state->horizon.key.channel.id;
     }
 
-    state->scan.has_more_items = is_full || has_rank(&state->horizon); /* tells the client that another page follows */
+    state->scan.has_more_items = is_full || has_key(&state->horizon); /* tells the client that another page follows */
     slot_scan_reply(req, &state->scan, &next);
     arena_done(request_scratch(req)); /* frees the candidates */
 }
 
 /* Writes a channel of the page, and adds the member `first_message` with the message that `call` has read. The
  * member is left out if the channel has no message now. */
-static enum err write_with_first_message(struct request *req, const struct ranked_channel *item,
+static enum err write_with_first_message(struct request *req, const struct candidate *item,
                                          const struct node_call *call, struct why *why)
 {
     struct msg_answer answer;
@@ -430,11 +431,11 @@ static void write_first_messages(struct request *req)
             reply_call_error(req, &state->calls[i]);
             return;
         }
-        const struct ranked_channel *item = &state->candidates[state->written_count];
+        const struct candidate *item = &state->candidates[state->written_count];
         /* The messages can fill the reply before all channels are written. Then cut the page before this channel, and
          * make it the bound, so that the reply says that another page follows. */
         if (req->out.len >= HTTP_REPLY_MAX_BYTES) {
-            copy_rank(&state->bound, item->rank);
+            copy_key(&state->bound, item->key);
             state->candidates_count = state->written_count;
             break;
         }
@@ -465,7 +466,7 @@ static void read_first_messages(struct request *req, struct channels_state *stat
     }
 
     for (uint32_t i = 0; i < count; i++) {
-        struct channel channel = state->candidates[state->written_count + i].rank.channel;
+        struct channel channel = state->candidates[state->written_count + i].key.channel;
         uint32_t slot = channel_slot(channel, node_slot_count(http_node(req->http)));
         state->queries[i] = (struct msg_query){.kind = MSG_QUERY_PAGE, .page = {.channel = channel, .limit = 1}};
         request_prepare_read(req, &state->calls[i], slot, state->scan.consistency);
@@ -509,8 +510,8 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
     if (err != OK)
         return err;
 
-    state->previous_page_last = (struct rank){.time_ms = state->is_by_time ? cursor.numbers[CURSOR_TIME] : 0,
-                                              .channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
+    state->previous_page_last = (struct sort_key){.time_ms = state->is_by_time ? cursor.numbers[CURSOR_TIME] : 0,
+                                                  .channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
 
     /* A client can forge a cursor that cursor_parse accepts, so the channel in it must be checked. */
     if (channel_check(state->previous_page_last.channel, /* why */ NULL) != OK)

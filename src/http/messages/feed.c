@@ -45,7 +45,7 @@ enum {
 };
 
 /* The stream's state for one slot, in addition to the cursor. */
-struct lane {
+struct streamed_slot {
     uint64_t sent_id;          /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
     uint64_t paused_until_ms;  /* the slot is not read before this time */
     uint64_t periodic_read_ms; /* the slot is read at this time even if it has not changed */
@@ -62,7 +62,7 @@ struct feed {
     bool any_slot_answered; /* some slot has answered check_slots */
     /* no slot answered check_slots in time, so it is repeated with the full request timeout */
     bool is_second_check_pass;
-    struct lane *lanes; /* one for each slot */
+    struct streamed_slot *slots; /* one for each slot */
     struct request_interest *interests;
     /* The channel at which the scan in cursor.scan continues. */
     uint8_t scan_channel_type, scan_channel_id[CHANNEL_ID_MAX_BYTES];
@@ -159,8 +159,8 @@ static void write_cursor_event(struct request *req, const struct feed *feed)
     buf_put_u8(out, '[');
     bool is_caught_up = true;
     for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++) {
-        is_caught_up &= !feed->lanes[slot].is_behind;
-        if (feed->lanes[slot].failures > 0) {
+        is_caught_up &= !feed->slots[slot].is_behind;
+        if (feed->slots[slot].failures > 0) {
             jwrite_comma(out);
             jwrite_u64(out, slot);
         }
@@ -178,21 +178,21 @@ static void write_cursor_event(struct request *req, const struct feed *feed)
 /* ---- rounds ---------------------------------------------------------------------------------- */
 /* Returns the timeout for the next READ of a slot. It is short, so that an unavailable slot does not hold up the
  * round, and grows with each failure. */
-static uint64_t read_timeout_ms(struct request *req, const struct lane *lane)
+static uint64_t read_timeout_ms(struct request *req, const struct streamed_slot *state)
 {
-    return MIN((uint64_t)READ_TIMEOUT_STEP_MS * (lane->failures + 1), HTTP_TUNED(req->http, request_timeout_ms));
+    return MIN((uint64_t)READ_TIMEOUT_STEP_MS * (state->failures + 1), HTTP_TUNED(req->http, request_timeout_ms));
 }
 
 /* Marks a slot as unavailable. It is not read again for pause_ms. */
 static void mark_unavailable(struct feed *feed, uint32_t slot, uint64_t pause_ms)
 {
-    struct lane *lane = &feed->lanes[slot];
-    if (lane->failures == 0)
+    struct streamed_slot *state = &feed->slots[slot];
+    if (state->failures == 0)
         feed->is_cursor_event_outdated = true; /* the next cursor event lists the slot as unavailable */
-    if (lane->failures < UINT16_MAX)
-        lane->failures++;
-    lane->is_behind = true;
-    lane->paused_until_ms = clock_mono_ms() + pause_ms;
+    if (state->failures < UINT16_MAX)
+        state->failures++;
+    state->is_behind = true;
+    state->paused_until_ms = clock_mono_ms() + pause_ms;
 }
 
 /* Sets query->progress, so that the query continues after the events that were already sent for its slot. The cursor
@@ -201,7 +201,7 @@ static void mark_unavailable(struct feed *feed, uint32_t slot, uint64_t pause_ms
 static void continue_query_at_cursor(struct feed *feed, struct feed_query *query)
 {
     query->progress = feed_cursor_get(&feed->cursor, query->slot);
-    query->progress.sent_id = feed->lanes[query->slot].sent_id;
+    query->progress.sent_id = feed->slots[query->slot].sent_id;
     if (query->progress.scan.phase != FEED_NO_SCAN)
         query->progress.scan_channel =
             (struct channel){feed->scan_channel_type, bytes_of(feed->scan_channel_id, feed->scan_channel_id_len)};
@@ -230,7 +230,7 @@ static void add_read(struct request *req, struct feed *feed, uint32_t slot, uint
      * timeout. */
     bool keeps_full_timeout = max_items == VALIDATE_ONLY && feed->is_second_check_pass;
     if (!keeps_full_timeout)
-        call->deadline_ms = clock_mono_ms() + read_timeout_ms(req, &feed->lanes[slot]);
+        call->deadline_ms = clock_mono_ms() + read_timeout_ms(req, &feed->slots[slot]);
 }
 
 /* Gets a batch for a READ that has ended. If another node did the read, decodes its answer. Otherwise runs the call's
@@ -264,13 +264,13 @@ static bool is_cursor_wrong(enum err err)
 /* Moves the cursor and the slot's state past a batch that was written. */
 static void advance_past_batch(struct feed *feed, const struct node_call *call, const struct feed_batch *batch)
 {
-    struct lane *lane = &feed->lanes[call->slot];
+    struct streamed_slot *state = &feed->slots[call->slot];
     uint64_t now_ms = clock_mono_ms();
 
     /* The client needs a new cursor event if the cursor moves. That event also tells it whether all slots have caught
      * up, which can change if this slot is or was behind. */
     bool has_progress = batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0;
-    bool is_or_was_behind = batch->more || lane->is_behind;
+    bool is_or_was_behind = batch->more || state->is_behind;
     if (has_progress || is_or_was_behind)
         feed->is_cursor_event_outdated = true;
     feed_cursor_set(&feed->cursor, call->slot, &batch->next);
@@ -289,12 +289,12 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
      *
      * One log entry can hold many messages, and a batch may end in the middle of them. sent_id is then the id of the
      * message after which the next batch continues. call->answer is set only if another node did the read. */
-    *lane = (struct lane){.sent_id = batch->next.sent_id,
-                          .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
-                          .periodic_read_ms = now_ms + PERIODIC_READ_MS,
-                          .is_behind = batch->more,
-                          .needs_scan = batch->needs_scan,
-                          .is_remote = call->answer != NULL};
+    *state = (struct streamed_slot){.sent_id = batch->next.sent_id,
+                                    .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
+                                    .periodic_read_ms = now_ms + PERIODIC_READ_MS,
+                                    .is_behind = batch->more,
+                                    .needs_scan = batch->needs_scan,
+                                    .is_remote = call->answer != NULL};
 }
 
 /* Writes the next batch of a call's slot, and moves the cursor past it. After any error, writes nothing and pauses the
@@ -313,7 +313,7 @@ static enum err write_batch(struct request *req, struct feed *feed, const struct
     else if (err == OK)
         advance_past_batch(feed, call, &batch);
     else if (call->err != OK) /* the READ has failed: pause for its timeout, which grows with each failure */
-        mark_unavailable(feed, call->slot, /* pause_ms */ read_timeout_ms(req, &feed->lanes[call->slot]));
+        mark_unavailable(feed, call->slot, /* pause_ms */ read_timeout_ms(req, &feed->slots[call->slot]));
     else /* the READ has succeeded, but getting the batch has failed */
         mark_unavailable(feed, call->slot, /* pause_ms */ READ_TIMEOUT_STEP_MS);
 
@@ -325,8 +325,8 @@ static enum err write_batch(struct request *req, struct feed *feed, const struct
  * that needs to begin a scan must wait for a new round, because only begin_round permits scans. */
 static bool can_read_again(const struct feed *feed, const struct node_call *call)
 {
-    const struct lane *lane = &feed->lanes[call->slot];
-    return lane->is_behind && lane->failures == 0 && !lane->is_remote && !lane->needs_scan;
+    const struct streamed_slot *state = &feed->slots[call->slot];
+    return state->is_behind && state->failures == 0 && !state->is_remote && !state->needs_scan;
 }
 
 /* Returns whether a slot that has not had its first turn in this round holds a batch from another node (call->answer).
@@ -406,8 +406,8 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
 /* Returns whether a slot may have events that the stream has not sent. */
 static bool has_changes(struct request *req, const struct feed *feed, uint32_t slot)
 {
-    const struct lane *lane = &feed->lanes[slot];
-    return lane->is_behind ||
+    const struct streamed_slot *state = &feed->slots[slot];
+    return state->is_behind ||
            node_has_changed(http_node(req->http), slot, /* any channel */ 0, feed->cursor.slots[slot].index);
 }
 
@@ -419,11 +419,11 @@ static bool make_room_for_scan(struct feed *feed)
     struct feed_scan *scan = &feed->cursor.scan;
     if (scan->phase == FEED_NO_SCAN)
         return true;
-    if (feed->lanes[scan->slot].failures == 0)
+    if (feed->slots[scan->slot].failures == 0)
         return false;
 
     for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++) {
-        if (feed->lanes[slot].needs_scan && feed->lanes[slot].failures == 0) {
+        if (feed->slots[slot].needs_scan && feed->slots[slot].failures == 0) {
             *scan = (struct feed_scan){.phase = FEED_NO_SCAN};
             return true;
         }
@@ -434,12 +434,12 @@ static bool make_room_for_scan(struct feed *feed)
 /* Returns whether the next round should read a slot. may_scan: the cursor has room for a scan of that slot. */
 static bool should_read(struct request *req, const struct feed *feed, uint32_t slot, bool may_scan, uint64_t now_ms)
 {
-    const struct lane *lane = &feed->lanes[slot];
-    if (!feed->cursor.slots[slot].is_included || now_ms < lane->paused_until_ms)
+    const struct streamed_slot *state = &feed->slots[slot];
+    if (!feed->cursor.slots[slot].is_included || now_ms < state->paused_until_ms)
         return false;
-    if (lane->needs_scan && !may_scan)
+    if (state->needs_scan && !may_scan)
         return false;
-    return now_ms >= lane->periodic_read_ms || has_changes(req, feed, slot);
+    return now_ms >= state->periodic_read_ms || has_changes(req, feed, slot);
 }
 
 /* Prepares the READs of the next round, and counts them in feed->calls_count. That stays 0 if no slot needs a read. The
@@ -450,20 +450,20 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
     bool may_scan = make_room_for_scan(feed);
     for (uint32_t i = 0; i < slots_count && feed->calls_count < feed->round_slots_max; i++) {
         uint32_t slot = (first_slot + i) % slots_count;
-        struct lane *lane = &feed->lanes[slot];
+        struct streamed_slot *state = &feed->slots[slot];
         if (!should_read(req, feed, slot, may_scan, now_ms))
             continue;
 
         /* A slot that has failed and has no leader would hold up the round until its READ times out. Try it later. */
-        if (lane->failures > 0 && node_lacks_leader(http_node(req->http), slot)) {
-            lane->paused_until_ms = now_ms + LEADERLESS_MS;
+        if (state->failures > 0 && node_lacks_leader(http_node(req->http), slot)) {
+            state->paused_until_ms = now_ms + LEADERLESS_MS;
             continue;
         }
 
         /* A slot that needs a scan gets here only if the cursor has room for one. It takes that room, so the remaining
          * slots of this round cannot begin a scan. */
-        add_read(req, feed, slot, BATCH_ITEMS, /* may_scan */ lane->needs_scan);
-        if (lane->needs_scan)
+        add_read(req, feed, slot, BATCH_ITEMS, /* may_scan */ state->needs_scan);
+        if (state->needs_scan)
             may_scan = false;
         feed->next_slot = (slot + 1) % slots_count;
     }
@@ -482,25 +482,25 @@ static void wait_for_changes(struct request *req, struct feed *feed, uint64_t no
     uint64_t wake_ms = cursor_due_ms(feed);
     uint32_t interests_count = 0;
     for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++) {
-        const struct lane *lane = &feed->lanes[slot];
+        const struct streamed_slot *state = &feed->slots[slot];
         if (!feed->cursor.slots[slot].is_included)
             continue;
 
         /* A slot is paused after a failure, and briefly after catching up, so that new changes can gather. */
-        if (now_ms < lane->paused_until_ms) {
-            wake_ms = MIN(wake_ms, lane->paused_until_ms);
+        if (now_ms < state->paused_until_ms) {
+            wake_ms = MIN(wake_ms, state->paused_until_ms);
             continue;
         }
 
         /* Even a slot without changes is read periodically, to notice if it has lost its leader. That read can be
          * overdue here: only one slot can scan at a time, and a slot that waits to scan is not read. Sleep for at least
          * GATHER_MS, so that an overdue read causes no busy loop. */
-        uint64_t next_read_ms = MAX(lane->periodic_read_ms, now_ms + GATHER_MS);
+        uint64_t next_read_ms = MAX(state->periodic_read_ms, now_ms + GATHER_MS);
         wake_ms = MIN(wake_ms, next_read_ms);
 
         /* Watch only the slots that have caught up. A slot that is still behind here is waiting for another slot's
          * scan, and could not be read even if it changed. */
-        if (!lane->is_behind)
+        if (!state->is_behind)
             feed->interests[interests_count++] =
                 (struct request_interest){.slot = slot, .index = feed->cursor.slots[slot].index};
     }
@@ -564,7 +564,7 @@ static enum stream_next write_next_part(struct request *req)
 /* Handles the result of one slot's READ for check_slots, and prepares the slot's state for the stream. Returns an error
  * if the request must be refused: the cursor is wrong, or from=now finds no starting point. After any other failure the
  * slot is only marked as unavailable, and the stream tries it again. */
-static enum err init_lane_from_check(struct request *req, struct feed *feed, const struct node_call *call,
+static enum err init_slot_from_check(struct request *req, struct feed *feed, const struct node_call *call,
                                      struct why *why)
 {
     struct feed_batch batch = {0};
@@ -582,9 +582,9 @@ static enum err init_lane_from_check(struct request *req, struct feed *feed, con
     }
 
     /* If no slot answers, check_slots tries them all again with a longer timeout. So forget any earlier failure. */
-    feed->lanes[call->slot].failures = 0;
+    feed->slots[call->slot].failures = 0;
     feed->any_slot_answered |= err == OK;
-    feed->lanes[call->slot].is_behind = true; /* so that a round reads the slot */
+    feed->slots[call->slot].is_behind = true; /* so that a round reads the slot */
     if (err != OK)
         mark_unavailable(feed, call->slot, /* pause_ms */ 0);
     return OK;
@@ -601,7 +601,7 @@ static void check_slots(struct request *req)
     /* Check the answers to the previous group of READs. The first call has none. */
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < feed->calls_count; i++)
-        err = init_lane_from_check(req, feed, &feed->calls[i], &why);
+        err = init_slot_from_check(req, feed, &feed->calls[i], &why);
 
     /* The first pass over the slots uses a short timeout. If no slot at all has answered, the cluster may just be slow.
      * So make a second pass, with the request's full timeout. */
@@ -773,7 +773,7 @@ void feed_run(struct request *req)
     }
 
     /* Both arrays have room for all slots. In `interests`, wait_for_changes lists the slots that it waits for. */
-    feed->lanes = arena_zero(&req->arena, feed->cursor.slot_count * sizeof(*feed->lanes));
+    feed->slots = arena_zero(&req->arena, feed->cursor.slot_count * sizeof(*feed->slots));
     feed->interests = arena_alloc(&req->arena, feed->cursor.slot_count * sizeof(*feed->interests));
     feed->round_slots_max = ROUND_SLOTS;
     check_slots(req);

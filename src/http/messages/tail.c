@@ -35,7 +35,7 @@ struct tail_stream {
     struct msg_reader reader;
     /* When the next `head` event is due; 0: at once, because the stream has written nothing yet. */
     uint64_t head_due_ms;
-    struct stream_query source; /* queries: CHANGES, and CHANNEL for a `head` */
+    struct stream_query reads; /* queries: CHANGES, and CHANNEL for a `head` */
 };
 
 /* ---- writing events -------------------------------------------------------------------------- */
@@ -121,11 +121,11 @@ static void write_head_event(struct request *req, const struct tail_stream *tail
     jwrite_member_u64(out, "first_seq", channel->first_seq);
     jwrite_member_u64(out, "last_seq", channel->last_seq);
     jwrite_member_u64(out, "applied_index", channel->applied_index);
-    jwrite_member_u64(out, "served_by", tail->source.served_by);
+    jwrite_member_u64(out, "served_by", tail->reads.served_by);
 
     /* has_leader tells the client whether the channel's Raft log has a leader; without one, no new messages can come.
      * If the stream reads through another node, this node may not know the leader, and so reports true. */
-    bool is_served_remotely = tail->source.needs_read_call;
+    bool is_served_remotely = tail->reads.needs_read_call;
     jwrite_member_bool(out, "has_leader", is_served_remotely || !node_lacks_leader(http_node(req->http), req->slot));
     buf_put_u8(out, '}');
     event_end(req);
@@ -148,7 +148,7 @@ static struct msg_changes_query changes_query_of(struct request *req, const stru
 static enum stream_next write_next_part(struct request *req)
 {
     struct tail_stream *tail = req->stream_state;
-    struct stream_query *source = &tail->source;
+    struct stream_query *reads = &tail->reads;
     struct why why = {.err = OK};
     uint64_t now_ms = clock_mono_ms();
     bool waits;
@@ -157,9 +157,9 @@ static enum stream_next write_next_part(struct request *req)
 
     /* Read the changes, and also the channel's state if a `head` event is due. If the read has to wait, this function
      * returns and is called again for the answers, with is_calling set. The queries must not change in between. */
-    if (!source->is_calling)
-        source->queries_count = now_ms >= tail->head_due_ms ? QUERIES_WITH_HEAD : QUERIES_WITHOUT_HEAD;
-    enum err err = stream_query_read(req, source, &waits, &why);
+    if (!reads->is_calling)
+        reads->queries_count = now_ms >= tail->head_due_ms ? QUERIES_WITH_HEAD : QUERIES_WITHOUT_HEAD;
+    enum err err = stream_query_read(req, reads, &waits, &why);
     if (waits)
         return STREAM_WAITS;
     if (request_lacks_memory(req))
@@ -167,7 +167,7 @@ static enum stream_next write_next_part(struct request *req)
     if (err != OK)
         return events_fail(req, err, &why);
 
-    const struct msg_changes *changes = &source->answers[CHANGES_QUERY].changes; /* has one item, for this channel */
+    const struct msg_changes *changes = &reads->answers[CHANGES_QUERY].changes; /* has one item, for this channel */
 
     /* The channel's item has an error only if a restore from a backup has made the client's position invalid. End the
      * stream: the client gets the error when it reconnects with that position. */
@@ -182,9 +182,9 @@ static enum stream_next write_next_part(struct request *req)
         return STREAM_AGAIN;
 
     tail->reader.position = changes->items[0].next;
-    if (source->queries_count == QUERIES_WITH_HEAD) {
+    if (reads->queries_count == QUERIES_WITH_HEAD) {
         tail->head_due_ms = now_ms + EVENTS_ALIVE_MS;
-        write_head_event(req, tail, &source->answers[HEAD_QUERY].channel);
+        write_head_event(req, tail, &reads->answers[HEAD_QUERY].channel);
     }
 
     /* If the answer could not hold all changes, the client is behind, and the next read may need the disk. is_long
@@ -242,9 +242,9 @@ static void begin_stream(struct request *req)
     reply_set_applied_header(req, answer.applied_index);
 
     /* Set up the two queries that write_next_part repeats: one for changes, and one for `head` events. */
-    tail->source.queries[CHANGES_QUERY] =
+    tail->reads.queries[CHANGES_QUERY] =
         (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = changes_query_of(req, tail, PART_MAX_MESSAGES)};
-    tail->source.queries[HEAD_QUERY] = (struct msg_query){.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
+    tail->reads.queries[HEAD_QUERY] = (struct msg_query){.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
     events_start(req, write_next_part, tail);
 }
 
@@ -285,7 +285,7 @@ void tail_run(struct request *req)
     tail->has_after_seq = query_has(&req->query, "after_seq");
 
     enum err err = read_options_parse(req, &tail->options, &why);
-    tail->source.may_forward = tail->options.consistency != NODE_LOCAL; /* another node may run the reads */
+    tail->reads.may_forward = tail->options.consistency != NODE_LOCAL; /* another node may run the reads */
     if (err == OK)
         err = query_number(&req->query, "after_seq", 0, HTTP_MAX_INTEGER - 1, &tail->after_seq, &why);
     if (err == OK)

@@ -88,8 +88,8 @@ enum {
     HTTP_OPERATOR_CONNECTIONS = 64,
     HTTP_OPERATOR_BYTES = 64 * 1024 * 1024,
     HTTP_ANONYMOUS_BYTES = 16 * 1024 * 1024, /* all the memory for requests without a token */
-    /* The lobby of a listener (server/places.h) holds one connection for every HTTP_LOBBY_DIVISOR of its limit, and at
-     * least HTTP_LOBBY_MIN. A connection is not closed to make room in its first HTTP_LOBBY_GRACE_MS. */
+    /* The lobby of a listener (server/capacity.h) holds one connection for every HTTP_LOBBY_DIVISOR of its limit, and
+     * at least HTTP_LOBBY_MIN. A connection is not closed to make room in its first HTTP_LOBBY_GRACE_MS. */
     HTTP_LOBBY_DIVISOR = 16,
     HTTP_LOBBY_MIN = 128,
     HTTP_LOBBY_GRACE_MS = 100,

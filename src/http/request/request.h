@@ -70,7 +70,7 @@ struct request_headers {
 struct request {
     /* the request */
     uint64_t started_us;
-    struct bytes target;       /* in arena; not percent-decoded. request_read_head removes a leading "http://host" */
+    struct bytes target; /* in arena; not percent-decoded. request_read_header_block removes a leading "http://host" */
     const struct route *route; /* NULL: none found */
     struct path path;
     struct query query;
@@ -195,8 +195,8 @@ void request_wait_changes(struct request *req, const struct request_interest *in
 void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms, request_handler *next);
 
 /* ---- memory, limits and streams -------------------------------------------------------------- */
-/* Returns a second arena, which can be freed early with arena_done. Streams must not use it, because the server frees it
- * after each call of `more`. */
+/* Returns a second arena, which can be freed early with arena_done. Streams must not use it, because the server frees
+ * it after each call of `more`. */
 struct arena *request_scratch(struct request *req);
 /* Returns an empty arena that charges the request's budget. Free it before the handler returns. */
 struct arena request_new_arena(struct request *req);
@@ -217,8 +217,8 @@ MUST_USE enum err request_admit_reader(struct request *req, struct why *why);
 /* Finishes a handler with a reply of unknown length. `more` is called whenever the client can take
  * more data; it writes into req->out, which is then empty. state is in the request's arena. */
 void request_stream(struct request *req, enum media media, request_stream_more *more, void *state);
-/* Completes the lines of JSON that a stream has written to req->out from the offset `start` on, by escaping Unicode line
- * ends. If the request lacks memory, removes these lines instead, and returns false. */
+/* Completes the lines of JSON that a stream has written to req->out from the offset `start` on, by escaping Unicode
+ * line ends. If the request lacks memory, removes these lines instead, and returns false. */
 MUST_USE bool request_finish_lines(struct request *req, size_t start);
 
 /* Returns whether long work should yield now: the event loop has worked for HTTP_TURN_MS in this iteration, or a

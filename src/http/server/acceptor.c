@@ -2,8 +2,8 @@
 /* Accepts the HTTP server's new connections. Only the first event loop listens. It passes each connection to the loop
  * that has the fewest connections.
  *
- * A connection above the limit is still accepted, but into the lobby (places.h). While the lobby of a listener is full,
- * or after accept() has failed for lack of descriptors or memory, the loop stops listening for a moment, and new
+ * A connection above the limit is still accepted, but into the lobby (capacity.h). While the lobby of a listener is
+ * full, or after accept() has failed for lack of descriptors or memory, the loop stops listening for a moment, and new
  * clients wait in the kernel's queue. */
 #include <errno.h>
 #include <netinet/in.h>
@@ -19,18 +19,18 @@
 
 enum { ACCEPT_PAUSE_MS = 100 };
 
-void acceptor_release(struct loop *loop, const struct place *place)
+void acceptor_release(struct loop *loop, const struct capacity *capacity)
 {
     atomic_fetch_sub(&loop->connections_count, 1);
     atomic_fetch_sub(&loop->http->shared.connections_count, 1);
-    places_leave(loop->http, place);
+    capacity_release(loop->http, capacity);
 }
 
 /* Adds a listener to the loop's epoll descriptor, or removes it. */
 static void watch_listener(struct loop *loop, int listener_index, bool watch)
 {
     struct listen_socket *listener = &loop->http->listeners[listener_index];
-    struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_LISTENER + (uint64_t)listener_index};
+    struct epoll_event event = {.events = EPOLLIN, .data.u64 = TAG_LISTENER + (uint64_t)listener_index};
     if (listener->fd < 0 || listener->is_watched == watch)
         return;
 
@@ -47,18 +47,18 @@ static void watch_listeners(struct loop *loop, bool watch)
 }
 
 /* Returns whether the listener may accept another connection. Any new connection may end up in the lobby, so the lobby
- * must have room. If it has none, sets listener->is_full. That asks the thread that next frees capacity (places_leave)
- * to wake the accepting loop. */
+ * must have room. If it has none, sets listener->is_full. That asks the thread that next frees capacity
+ * (capacity_release) to wake the accepting loop. */
 static bool can_accept(struct http *http, int listener_index)
 {
     struct listen_socket *listener = &http->listeners[listener_index];
-    if (!places_lobby_is_full(http, listener_index))
+    if (!capacity_lobby_is_full(http, listener_index))
         return true;
 
     /* Another thread may have left the lobby just before the flag was set, and would then wake nobody. So check the
      * lobby once more after setting it. */
     atomic_store(&listener->is_full, true);
-    if (places_lobby_is_full(http, listener_index))
+    if (capacity_lobby_is_full(http, listener_index))
         return false;
     atomic_store(&listener->is_full, false);
     return true;
@@ -143,9 +143,9 @@ static bool accept_one(struct loop *loop, int listener_index)
 
     /* Count the connection before it is passed on, so that the next one already sees it in the limits. */
     struct address_key key = address_key_of((struct sockaddr *)&accepted->address);
-    accepted->place = places_enter(http, listener_index, address_limits_acquire(&http->address_limits, key));
+    accepted->capacity = capacity_take(http, listener_index, address_limits_acquire(&http->address_limits, key));
     atomic_fetch_add(&http->shared.connections_count, 1);
-    struct loop *target = choose_loop(http, accepted->place.kind == PLACE_LOBBY);
+    struct loop *target = choose_loop(http, accepted->capacity.kind == PLACE_LOBBY);
     atomic_fetch_add(&target->connections_count, 1);
 
     if (target == loop)
@@ -155,9 +155,9 @@ static bool accept_one(struct loop *loop, int listener_index)
     return true;
 }
 
-void acceptor_accept(struct loop *loop, enum source source)
+void acceptor_accept(struct loop *loop, enum poll_tag tag)
 {
-    int listener_index = (int)source - SOURCE_LISTENER;
+    int listener_index = (int)tag - TAG_LISTENER;
     for (int i = 0; i < HTTP_ACCEPTS_PER_TURN; i++) {
         if (!can_accept(loop->http, listener_index)) {
             watch_listener(loop, listener_index, /* watch */ false);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The connections of an event loop. Opens and frees them in the callbacks of the library, enforces their deadlines, and
- * closes some to make room for new ones (places.h). */
+ * closes some to make room for new ones (capacity.h). */
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -24,7 +24,7 @@ void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t ti
 
     /* Add the time that the slowest allowed client would need for these bytes: at 1 KiB/s, 2 KiB add two seconds. The
      * minimum speed is higher while all capacity is in use, so that slow clients make room sooner. */
-    bool is_full = places_are_full(connection->loop->http, connection->exchange.listener);
+    bool is_full = capacity_is_full(connection->loop->http, connection->exchange.listener);
     uint64_t min_bytes_per_s = is_full ? HTTP_MIN_BYTES_PER_S_FULL : HTTP_MIN_BYTES_PER_S;
     uint64_t earned_ms = bytes * 1000 / min_bytes_per_s;
 
@@ -50,7 +50,7 @@ void connection_become_idle(struct connection *connection)
 
     /* The list of idle connections serves to free capacity for a new client. Connections in the lobby and those in the
      * capacity for operators do not belong there: they are closed after one request. */
-    if (connection->place.kind != PLACE_CLIENT)
+    if (connection->capacity.kind != PLACE_CLIENT)
         return;
     /* A connection leaves the list when the headers of a request are complete. If the request has ended before that, it
      * is still there, and must not be added twice. */
@@ -65,7 +65,7 @@ static void remove_from_lobby(struct connection *connection)
     if (list_is_empty(&connection->lobby_link))
         return;
     list_remove(&connection->lobby_link);
-    connection->loop->lobbies[connection->place.listener].count--;
+    connection->loop->lobbies[connection->capacity.listener].count--;
 }
 
 /* Frees the connection's capacity and shuts down its socket. The library notices this in its next run, and frees the
@@ -79,7 +79,7 @@ static void disconnect(struct connection *connection)
         return;
 
     connection->is_closing = true;
-    acceptor_release(connection->loop, &connection->place);
+    acceptor_release(connection->loop, &connection->capacity);
     shutdown(connection->fd, SHUT_RDWR);
 }
 
@@ -91,7 +91,7 @@ void connection_evict_idle(struct loop *loop)
         /* The list begins with the longest idle connection, so all later ones are too recent as well. */
         if (loop->now_ms < connection->idle_since_ms + HTTP_MIN_IDLE_MS)
             return;
-        if (places_are_exceeded(loop->http, &connection->place))
+        if (capacity_is_exceeded(loop->http, &connection->capacity))
             disconnect(connection);
     }
 }
@@ -107,10 +107,10 @@ static bool replace_idle(struct connection *connection)
          * are too recent as well. */
         if (loop->now_ms < idle->idle_since_ms + HTTP_MIN_IDLE_MS)
             return false;
-        if (places_can_swap(loop->http, &connection->place, &idle->place)) {
+        if (capacity_can_swap(loop->http, &connection->capacity, &idle->capacity)) {
             /* Go beyond the limit, and then close the idle connection. In the opposite order, another thread could take
              * the freed capacity. */
-            places_force(loop->http, &connection->place);
+            capacity_force(loop->http, &connection->capacity);
             disconnect(idle);
             return true;
         }
@@ -132,18 +132,18 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
 
     /* Try the capacity for clients first. If none is free, an operator can use that for operators. The last resort is
      * to close an idle connection. */
-    bool has_place = places_move(http, &connection->place, PLACE_CLIENT);
-    if (!has_place && request_is_health_check(&ex->req)) /* it is answered from the lobby */
+    bool has_capacity = capacity_move(http, &connection->capacity, PLACE_CLIENT);
+    if (!has_capacity && request_is_health_check(&ex->req)) /* it is answered from the lobby */
         return OK;
-    if (!has_place && ex->caller_kind == CALLER_OPERATOR)
-        has_place = places_move(http, &connection->place, PLACE_OPERATOR);
-    if (has_place || replace_idle(connection)) {
+    if (!has_capacity && ex->caller_kind == CALLER_OPERATOR)
+        has_capacity = capacity_move(http, &connection->capacity, PLACE_OPERATOR);
+    if (has_capacity || replace_idle(connection)) {
         remove_from_lobby(connection);
         return OK;
     }
 
     report_refusal(connection);
-    if (places_are_full(http, ex->listener))
+    if (capacity_is_full(http, ex->listener))
         return why_set(why, ERR_BUSY, "all connections are in use; retry later");
     return why_set(why, ERR_BUSY, "all connections that one client address can have are in use; retry later");
 }
@@ -158,9 +158,9 @@ static struct connection *choose_to_close(struct list *lobby)
         struct connection *connection = CONTAINER_OF(item, struct connection, lobby_link);
         /* The list is sorted oldest first, so this connection is newer than `chosen`. Skip it if both have the same
          * address. Without this test, it would win if another thread had just raised that address's count. */
-        if (chosen != NULL && connection->place.address == chosen->place.address)
+        if (chosen != NULL && connection->capacity.address == chosen->capacity.address)
             continue;
-        unsigned count = atomic_load(&connection->place.address->in_lobby);
+        unsigned count = atomic_load(&connection->capacity.address->in_lobby);
         if (chosen == NULL || count > highest_count) {
             chosen = connection;
             highest_count = count;
@@ -177,7 +177,7 @@ void connection_trim_lobbies(struct loop *loop)
     loop->next_trim_ms = 0; /* no timer */
 
     for (int i = 0; i < LISTENERS; i++) {
-        while (loop->lobbies[i].count > places_lobby_share(loop->http, i)) {
+        while (loop->lobbies[i].count > capacity_lobby_share(loop->http, i)) {
             struct connection *connection = choose_to_close(&loop->lobbies[i].connections);
 
             /* A new connection gets HTTP_LOBBY_GRACE_MS to send its headers. If the chosen one is younger, set the
@@ -280,8 +280,8 @@ void connection_free_unserved(struct loop *loop, struct accepted *accepted)
         return;
     if (accepted->daemon != NULL)
         accepted->daemon->connections_count--;
-    acceptor_release(loop, &accepted->place);
-    address_limits_release(&loop->http->address_limits, accepted->place.address);
+    acceptor_release(loop, &accepted->capacity);
+    address_limits_release(&loop->http->address_limits, accepted->capacity.address);
     free(accepted);
 }
 
@@ -297,9 +297,9 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
      * has saved these two in the list loop->opening, so look them up by the fd. */
     struct accepted *accepted = remove_from_opening(loop, connection->fd);
     assert(accepted != NULL); /* the library has no listener of its own */
-    connection->exchange.address = accepted->place.address;
-    connection->exchange.listener = accepted->place.listener;
-    connection->place = accepted->place;
+    connection->exchange.address = accepted->capacity.address;
+    connection->exchange.listener = accepted->capacity.listener;
+    connection->capacity = accepted->capacity;
     connection->daemon = accepted->daemon;
     free(accepted);
 
@@ -316,10 +316,10 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     list_init(&connection->idle_link);
     list_init(&connection->lobby_link);
     connection_become_idle(connection); /* skips a connection in the lobby */
-    if (connection->place.kind == PLACE_LOBBY) {
+    if (connection->capacity.kind == PLACE_LOBBY) {
         connection->idle_since_ms = loop->now_ms;
-        list_append(&loop->lobbies[connection->place.listener].connections, &connection->lobby_link);
-        loop->lobbies[connection->place.listener].count++;
+        list_append(&loop->lobbies[connection->capacity.listener].connections, &connection->lobby_link);
+        loop->lobbies[connection->capacity.listener].count++;
     }
 
     *socket_context = connection;
@@ -352,7 +352,7 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
 
     /* If the server itself has ended the connection (is_closing), disconnect() has already released its capacity. */
     if (!connection->is_closing)
-        acceptor_release(loop, &connection->place);
+        acceptor_release(loop, &connection->capacity);
 
     /* Drop the connection's reference to the counters of its client address. */
     address_limits_release(&loop->http->address_limits, connection->exchange.address);

@@ -13,7 +13,7 @@ static const char exposed_headers[] =
     "Allow, ETag, Lethe-Applied-Index, Lethe-Cluster, Lethe-Leader, Lethe-Message-Id, Lethe-Message-Version, "
     "Lethe-Next-Cursor, Lethe-Node, Lethe-Slot-Count, Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, "
     "X-Request-Id";
-/* Request headers that the server uses (on_header in head.c). */
+/* Request headers that the server uses (on_header in header_block.c). */
 static const char allowed_headers[] =
     "Accept, Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Lethe-Cluster, "
     "Traceparent, X-Request-Id";

@@ -14,7 +14,7 @@
 #include <sys/epoll.h>
 
 #include "base/alloc.h"
-#include "http/server/head.h"
+#include "http/server/header_block.h"
 #include "http/server/library.h"
 #include "http/server/server.h"
 #include "sys/log.h"
@@ -41,13 +41,13 @@ static struct MHD_Daemon *start_mhd_handle(struct loop *loop)
         /* port */ 0, /* no filter for clients */ NULL, NULL,
         exchange_on_request, loop,
         MHD_OPTION_EXTERNAL_LOGGER, on_library_log, NULL,
-        MHD_OPTION_CONNECTION_LIMIT, (unsigned)HTTP_MAX_CONNECTIONS, /* the real limit is in places.c */
+        MHD_OPTION_CONNECTION_LIMIT, (unsigned)HTTP_MAX_CONNECTIONS, /* the real limit is in capacity.c */
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_MEMORY_BYTES,
         MHD_OPTION_URI_LOG_CALLBACK, exchange_on_target, loop,
         MHD_OPTION_UNESCAPE_CALLBACK, exchange_leave_escapes, NULL,
         MHD_OPTION_NOTIFY_COMPLETED, exchange_on_end, loop,
         MHD_OPTION_NOTIFY_CONNECTION, connection_on_change, loop,
-        MHD_OPTION_STRICT_FOR_CLIENT, head_library_is_strict() ? 1 : 0,
+        MHD_OPTION_STRICT_FOR_CLIENT, header_block_library_is_strict() ? 1 : 0,
         /* without TLS the list of options ends here */
         has_tls ? MHD_OPTION_HTTPS_CERT_CALLBACK : MHD_OPTION_END, tls_on_handshake,
         MHD_OPTION_HTTPS_PRIORITIES, TLS_PRIORITIES,
@@ -57,14 +57,14 @@ static struct MHD_Daemon *start_mhd_handle(struct loop *loop)
 
 /* Makes the loop wake up when a new daemon has events. Returns false if that fails.
  *
- * The first daemon goes into poll_fd, the epoll descriptor on which the loop sleeps, with the tag SOURCE_FIRST_DAEMON.
+ * The first daemon goes into poll_fd, the epoll descriptor on which the loop sleeps, with the tag TAG_FIRST_DAEMON.
  * All others go into daemons_fd, an epoll descriptor nested in poll_fd, where each event points to its daemon. */
 static bool watch_daemon(struct daemon *daemon)
 {
     struct loop *loop = daemon->loop;
     int fd = MHD_get_daemon_info(daemon->handle, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
     bool is_first = list_is_empty(&loop->daemons);
-    struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_FIRST_DAEMON};
+    struct epoll_event event = {.events = EPOLLIN, .data.u64 = TAG_FIRST_DAEMON};
     if (!is_first)
         event.data.ptr = daemon;
     return epoll_ctl(is_first ? loop->poll_fd : loop->daemons_fd, EPOLL_CTL_ADD, fd, &event) == 0;

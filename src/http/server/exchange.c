@@ -9,7 +9,7 @@
 
 #include "http/request/reply.h"
 #include "http/server/browser.h"
-#include "http/server/head.h"
+#include "http/server/header_block.h"
 #include "http/request/internal/inflight.h"
 #include "http/server/library.h"
 #include "http/server/server.h"
@@ -73,8 +73,8 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
         stats_observe(&stats->latencies[req->route->operation], now_us - req->started_us);
 }
 
-/* Returns whether the library has closed the connection of a waiting change that has certainly had no effect. No handler
- * runs then, so none replies with the refusal. */
+/* Returns whether the library has closed the connection of a waiting change that has certainly had no effect. No
+ * handler runs then, so none replies with the refusal. */
 static bool is_dropped_change(const struct exchange *ex)
 {
     const struct request *req = &ex->req;
@@ -199,10 +199,10 @@ static enum caller_kind classify_caller(struct request *req)
 
 /* Reads the header block, finds the route, and checks the request against it. Errors are described in
  * req.refusal_why. */
-static enum err check_head(struct exchange *ex, const char *method, const char *version)
+static enum err check_header_block(struct exchange *ex, const char *method, const char *version)
 {
     struct request *req = &ex->req;
-    enum err err = head_read(ex, method, version, &req->refusal_why);
+    enum err err = header_block_read(ex, method, version, &req->refusal_why);
     request_set_id(req); /* the reply to a malformed header block needs an id too */
     if (err != OK) {
         ex->must_close = true; /* it is unknown where the next request begins */
@@ -213,7 +213,7 @@ static enum err check_head(struct exchange *ex, const char *method, const char *
 
     /* The header block is valid HTTP. Now apply the rules of the API: find the route, check access, and parse the path
      * and the query. Finally, browser_check refuses cross-site requests from web pages. */
-    err = request_read_head(req, method, &req->refusal_why);
+    err = request_read_header_block(req, method, &req->refusal_why);
     if (err != OK)
         return err;
     return browser_check(loop_of(ex)->http, req, &req->refusal_why);
@@ -224,7 +224,7 @@ static enum err check_head(struct exchange *ex, const char *method, const char *
 static enum err admit(struct exchange *ex)
 {
     struct request *req = &ex->req;
-    if (connection_of(ex)->place.kind == PLACE_LOBBY) {
+    if (connection_of(ex)->capacity.kind == PLACE_LOBBY) {
         /* Serving the request needs capacity outside the lobby. This fails if none is free. */
         enum err err = connection_leave_lobby(connection_of(ex), &req->refusal_why);
         if (err != OK)
@@ -258,7 +258,7 @@ static bool must_refuse_at_once(const struct exchange *ex)
 }
 
 /* Checks a request whose headers have arrived, and decides whether its body is collected or discarded. */
-static enum MHD_Result on_head(struct exchange *ex, const char *method, const char *version)
+static enum MHD_Result on_header_block(struct exchange *ex, const char *method, const char *version)
 {
     struct connection *connection = connection_of(ex);
     if (connection->is_closing)
@@ -267,14 +267,14 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
 
     /* Classify the caller even if the header block is refused: the memory of the error reply counts against the limit
      * for that kind of caller. */
-    enum err err = check_head(ex, method, version);
+    enum err err = check_header_block(ex, method, version);
     ex->caller_kind = classify_caller(&ex->req);
     ex->stage = REQUEST_BODY;
     if (err == OK)
         err = admit(ex);
     /* A connection above the normal limit uses spare capacity: the lobby, or that for operators. Close it after this
      * one request, to free that for others. */
-    ex->must_close |= connection->place.kind != PLACE_CLIENT;
+    ex->must_close |= connection->capacity.kind != PLACE_CLIENT;
 
     ex->req.refusal = err;
     if (err != OK)
@@ -303,8 +303,8 @@ static void refuse_during_body(struct exchange *ex, enum err err)
 
 /* Makes room for len more bytes of the body. Returns false if the budget refuses that.
  *
- * A large request asks at once for all that it will need: for its body, its commands, and half as much for what is parsed.
- * Otherwise many uploads could each get a part of the memory, and none of them enough. It first has to send
+ * A large request asks at once for all that it will need: for its body, its commands, and half as much for what is
+ * parsed. Otherwise many uploads could each get a part of the memory, and none of them enough. It first has to send
  * BODY_RESERVE_AFTER_BYTES, so that a client cannot claim memory for nothing. */
 static bool reserve_body(struct exchange *ex, size_t len)
 {
@@ -416,7 +416,7 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
 
     switch (ex->stage) {
     case REQUEST_NEW:
-        return on_head(ex, method, version);
+        return on_header_block(ex, method, version);
     case REQUEST_BODY:
     case REQUEST_DISCARD:
         if (*data_len > 0) {

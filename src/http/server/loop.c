@@ -33,7 +33,7 @@
 #include "sys/clock.h"
 
 enum {
-    SWEEP_EVERY_MS = 250,
+    TIMEOUT_CHECK_EVERY_MS = 250,
     EVENTS_MAX = 64,
     END_POLL_MS = 2,
     END_IDLE_MS = 200 /* at shutdown, how long a connection must have been idle; see has_active_client */
@@ -78,7 +78,7 @@ static void handle_mail(struct loop *loop)
 
 /* Waits in epoll until next_ms (0: no limit). Then accepts new connections, and schedules the daemons that have socket
  * events, so that the next turn runs them. */
-static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms)
+static void poll_descriptors(struct loop *loop, bool has_work_left, uint64_t next_ms)
 {
     struct epoll_event events[EVENTS_MAX];
     uint64_t left_ms = next_ms > loop->now_ms ? next_ms - loop->now_ms : 0;
@@ -93,16 +93,16 @@ static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms
     loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
 
     /* The tag of each event names its descriptor:
-     * - SOURCE_LISTENER and above: a listening socket.
-     * - SOURCE_OTHER_DAEMONS: a nested epoll descriptor, which watches all daemons but the first.
-     * - SOURCE_FIRST_DAEMON: the first daemon. It is watched directly, which saves a second epoll_wait.
-     * - SOURCE_MAILBOX: nothing to do here, because every turn empties the mailbox. */
+     * - TAG_LISTENER and above: a listening socket.
+     * - TAG_OTHER_DAEMONS: a nested epoll descriptor, which watches all daemons but the first.
+     * - TAG_FIRST_DAEMON: the first daemon. It is watched directly, which saves a second epoll_wait.
+     * - TAG_MAILBOX: nothing to do here, because every turn empties the mailbox. */
     for (int i = 0; i < count; i++)
-        if (events[i].data.u64 >= SOURCE_LISTENER)
-            acceptor_accept(loop, (enum source)events[i].data.u64);
-        else if (events[i].data.u64 == SOURCE_OTHER_DAEMONS)
+        if (events[i].data.u64 >= TAG_LISTENER)
+            acceptor_accept(loop, (enum poll_tag)events[i].data.u64);
+        else if (events[i].data.u64 == TAG_OTHER_DAEMONS)
             daemons_schedule_ready(loop);
-        else if (events[i].data.u64 == SOURCE_FIRST_DAEMON)
+        else if (events[i].data.u64 == TAG_FIRST_DAEMON)
             daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));
 }
 
@@ -130,7 +130,7 @@ static void wait_for_work(struct loop *loop)
     if (loop == &loop->http->loops[0]) /* the loop that accepts connections */
         next_ms = acceptor_next_ms(loop, next_ms);
 
-    poll_sources(loop, has_work_left, next_ms);
+    poll_descriptors(loop, has_work_left, next_ms);
 }
 
 /* For a shutdown: returns whether a client waits for a reply, or used its connection recently and may be sending the
@@ -184,11 +184,11 @@ void loop_run(void *arg)
         watch_end_due_waits(&loop->watch, loop->now_ms, suspend_resume);
 
         /* Check the timeouts a few times per second, and in every turn at shutdown. */
-        if (loop->now_ms >= loop->next_sweep_ms || http_is_stopping(&loop->http->shared)) {
+        if (loop->now_ms >= loop->next_timeout_check_ms || http_is_stopping(&loop->http->shared)) {
             connection_close_late(loop);
             connection_evict_idle(loop);
             suspend_refuse_overdue(loop);
-            loop->next_sweep_ms = loop->now_ms + SWEEP_EVERY_MS;
+            loop->next_timeout_check_ms = loop->now_ms + TIMEOUT_CHECK_EVERY_MS;
         }
 
         /* Let MHD run the request handlers. They only queue their calls. Start these together afterwards, so that the
@@ -203,10 +203,10 @@ void loop_run(void *arg)
     } while (true);
 }
 
-/* Makes the loop's epoll descriptor watch fd, and report its events as `source`. Returns false if that fails. */
-static bool add_source(struct loop *loop, enum source source, int fd, uint32_t events)
+/* Makes the loop's epoll descriptor watch fd, and report its events with `tag`. Returns false if that fails. */
+static bool add_descriptor(struct loop *loop, enum poll_tag tag, int fd, uint32_t events)
 {
-    struct epoll_event event = {.events = events, .data.u64 = source};
+    struct epoll_event event = {.events = events, .data.u64 = tag};
     return epoll_ctl(loop->poll_fd, EPOLL_CTL_ADD, fd, &event) == 0;
 }
 
@@ -239,8 +239,8 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
 
     /* Other threads wake the loop by writing to the mailbox's descriptor. No one reads it, so it stays readable, and
      * must be edge-triggered. hangups_fd is not added: connection.c checks it periodically. */
-    if (!add_source(loop, SOURCE_OTHER_DAEMONS, loop->daemons_fd, EPOLLIN) ||
-        !add_source(loop, SOURCE_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
+    if (!add_descriptor(loop, TAG_OTHER_DAEMONS, loop->daemons_fd, EPOLLIN) ||
+        !add_descriptor(loop, TAG_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
         return why_set(why, ERR_IO, "cannot watch an event descriptor: %s", strerror(errno));
 
     return daemon_start(loop, why);

@@ -421,7 +421,7 @@ const char *request_cluster_id(const struct request *req, char text[NODE_IDENTIT
     return text;
 }
 
-enum err request_read_head(struct request *req, const char *method, struct why *why)
+enum err request_read_header_block(struct request *req, const char *method, struct why *why)
 {
     /* Find the route first, because it decides the format of every error reply. If there is none, that error waits in
      * err: the two checks for a malformed header block take precedence. */

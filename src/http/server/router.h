@@ -21,9 +21,9 @@ void request_set_id(struct request *req);
 enum err request_find_route(struct request *req, const char *method, struct why *why);
 /* Reads target, method and headers: finds the route, checks access, and parses the path and the query. Everything that
  * can be checked without the body is checked here. After an error, the fields read so far are set. */
-MUST_USE enum err request_read_head(struct request *req, const char *method, struct why *why);
+MUST_USE enum err request_read_header_block(struct request *req, const char *method, struct why *why);
 /* Call this when the body is complete. Sets req->body. If the body is empty, checks that the route allows that;
- * request_read_head has checked the type of any other body. */
+ * request_read_header_block has checked the type of any other body. */
 MUST_USE enum err request_read_body(struct request *req, struct why *why);
 /* Writes the id of this node's cluster into text, as the header Lethe-Cluster has it, and returns text. */
 const char *request_cluster_id(const struct request *req, char text[NODE_IDENTITY_SIZE]);

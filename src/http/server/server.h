@@ -9,7 +9,7 @@
 #include "http/request/access.h"
 #include "http/server/cors.h"
 #include "http/server/listen.h"
-#include "http/server/places.h"
+#include "http/server/capacity.h"
 #include "http/server/router.h"
 #include "http/server/tls.h"
 #include "http/server/watch.h"
@@ -22,7 +22,7 @@ struct MHD_Daemon;
 enum { HTTP_MAGIC = 0x48545450, CONNECTION_MAGIC = 0x434f4e4e };
 
 /* Says which of a loop's descriptors an epoll event is about. */
-enum source { SOURCE_FIRST_DAEMON, SOURCE_OTHER_DAEMONS, SOURCE_MAILBOX, SOURCE_LISTENER, SOURCE_ADMIN_LISTENER };
+enum poll_tag { TAG_FIRST_DAEMON, TAG_OTHER_DAEMONS, TAG_MAILBOX, TAG_LISTENER, TAG_ADMIN_LISTENER };
 
 /* A new connection on its way from the accepting loop to the loop that will serve it. */
 struct accepted {
@@ -31,8 +31,8 @@ struct accepted {
     int fd;           /* owned until it is passed to the library */
     struct sockaddr_storage address;
     socklen_t address_len;
-    struct place place;    /* holds a reference to its address */
-    struct daemon *daemon; /* the daemon that will serve the connection; NULL: not chosen yet */
+    struct capacity capacity; /* holds a reference to its address */
+    struct daemon *daemon;    /* the daemon that will serve the connection; NULL: not chosen yet */
 };
 
 /* A listening socket. Thread: the first loop's, except for the atomic fields. */
@@ -64,7 +64,7 @@ struct connection {
     uint64_t deadline_ms;          /* monotonic time at which the connection is closed; 0: never */
     uint64_t paused_timeout_ms;    /* on a worker: the time that was left until the deadline; 0: no deadline */
     char remote[LISTEN_REMOTE_SIZE];
-    struct place place;
+    struct capacity capacity;
     bool is_closing;       /* no longer counted; the library is about to close it */
     bool is_in_hangups_fd; /* the loop watches the socket for a disconnect */
     bool has_hung_up;
@@ -81,7 +81,7 @@ struct loop {
     int hangups_fd; /* owned; epoll descriptor that reports disconnects of waiting readers */
     struct mailbox mailbox;
     uint64_t now_ms; /* monotonic time; updated at the start of each turn and after epoll_wait */
-    uint64_t next_sweep_ms, polled_ms;
+    uint64_t next_timeout_check_ms, polled_ms;
     uint64_t next_trim_ms;             /* when connection_trim_lobbies can close the next connection; 0: it need not */
     struct list connections, sleepers; /* sleepers: requests that wait until their wake_ms */
     struct list idle;                  /* clients' connections without a request, longest idle first */
@@ -168,11 +168,11 @@ void connection_become_idle(struct connection *connection);
 void connection_end_idle(struct connection *connection);
 /* Closes idle connections, longest idle first, while their listener or client address is above its limit. */
 void connection_evict_idle(struct loop *loop);
-/* Moves a connection from the lobby (places.h) to capacity with which its request can be served. Call it when a valid
+/* Moves a connection from the lobby (capacity.h) to capacity with which its request can be served. Call it when a valid
  * header block has arrived. A health check may stay in the lobby. Errors: ERR_BUSY if no capacity is free */
 MUST_USE enum err connection_leave_lobby(struct connection *connection, struct why *why);
 /* Keeps room for new connections in the lobby of each listener. A loop may occupy only a part of a lobby
- * (places_lobby_share), and this function closes the connections that the loop has beyond that. Call it in each turn,
+ * (capacity_lobby_share), and this function closes the connections that the loop has beyond that. Call it in each turn,
  * after the daemons have run. */
 void connection_trim_lobbies(struct loop *loop);
 /* Watches for a disconnect of the client, which then ends the wait. Call it when a reader begins to wait. */
@@ -231,10 +231,10 @@ bool request_is_health_check(const struct request *req);
 void acceptor_update(struct loop *loop);
 
 /* Accepts up to HTTP_ACCEPTS_PER_TURN connections. Call it when epoll reports this listener as readable. */
-void acceptor_accept(struct loop *loop, enum source source);
+void acceptor_accept(struct loop *loop, enum poll_tag tag);
 /* Returns the earlier of next_ms (0: never) and the time when accepting can resume. */
 uint64_t acceptor_next_ms(const struct loop *loop, uint64_t next_ms);
 /* Subtracts a connection that ended, or could not be opened, from the connection counts. Thread: any loop. */
-void acceptor_release(struct loop *loop, const struct place *place);
+void acceptor_release(struct loop *loop, const struct capacity *capacity);
 
 #endif

@@ -257,7 +257,7 @@ uint64_t suspend_next_ms(const struct loop *loop)
     /* The periodic check of deadlines is needed only if the loop has connections. Those that wait for a change in a
      * channel are in loop->watch; all others are in loop->connections. */
     bool has_no_connections = list_is_empty(&loop->connections) && watch_is_empty(&loop->watch);
-    uint64_t ret_ms = has_no_connections ? 0 : loop->next_sweep_ms;
+    uint64_t ret_ms = has_no_connections ? 0 : loop->next_timeout_check_ms;
 
     for (struct list *item = loop->sleepers.next; item != &loop->sleepers; item = item->next) {
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);

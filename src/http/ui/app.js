@@ -105,21 +105,21 @@ function watchPresses() {
   for (const name of ["pointerup", "pointercancel"]) document.addEventListener(name, () => { press = null; });
 }
 
-const isPressedIn = (place) => press !== null && performance.now() < press.end && place.contains(press.target);
+const isPressedIn = (container) => press !== null && performance.now() < press.end && container.contains(press.target);
 
 // Replaces the contents of element `id`, as soon as no link or button in it is pressed. Equal contents stay, and with
 // them the selection. An element takes the focus, the typed text and the open state of that with the same data-key.
 function fill(id, ...nodes) {
-  const place = $(id), focused = document.activeElement;
+  const container = $(id), focused = document.activeElement;
   clearTimeout(postponedFills.get(id));
-  if (isPressedIn(place)) {
+  if (isPressedIn(container)) {
     postponedFills.set(id, setTimeout(fill, 50, id, ...nodes));
     return;
   }
 
-  const fresh = place.cloneNode(false);
+  const fresh = container.cloneNode(false);
   fresh.append(...nodes.flat().filter((node) => node !== null));
-  const before = new Map([...place.querySelectorAll("[data-key]")].map((node) => [node.dataset.key, node]));
+  const before = new Map([...container.querySelectorAll("[data-key]")].map((node) => [node.dataset.key, node]));
   let again = null;
   for (const node of fresh.querySelectorAll("[data-key]")) {
     const old = before.get(node.dataset.key);
@@ -127,9 +127,9 @@ function fill(id, ...nodes) {
     if (old?.open) node.open = true;
     if (old instanceof HTMLInputElement) node.value = old.value;
   }
-  if (fresh.isEqualNode(place)) return;
+  if (fresh.isEqualNode(container)) return;
 
-  place.replaceChildren(...fresh.childNodes);
+  container.replaceChildren(...fresh.childNodes);
   again?.focus({ preventScroll: true });
 }
 

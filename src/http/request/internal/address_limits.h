@@ -22,7 +22,7 @@ struct address_key {
 struct address {
     struct address_key key;
     uint32_t references;     /* protected by the lock */
-    atomic_uint connections; /* those that use capacity for clients at `http.listen` (server/places.h) */
+    atomic_uint connections; /* those that use capacity for clients at `http.listen` (server/capacity.h) */
     atomic_uint in_lobby, readers;
     atomic_uint_fast64_t bytes;
 };

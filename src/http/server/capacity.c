@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The limits on connections, and the atomic counters of the capacity in use (places.h). */
-#include "http/server/places.h"
+/* The limits on connections, and the atomic counters of the capacity in use (capacity.h). */
+#include "http/server/capacity.h"
 
 #include "http/request/limits.h"
 #include "http/server/server.h"
@@ -20,7 +20,7 @@ static uint32_t address_limit(struct http *http)
     return option == 0 ? share : MIN(option, share);
 }
 
-/* Returns the size of a listener's lobby. It holds at least two connections for each loop, so that places_lobby_share
+/* Returns the size of a listener's lobby. It holds at least two connections for each loop, so that capacity_lobby_share
  * is not 0. */
 static uint32_t lobby_limit(struct http *http, int listener)
 {
@@ -29,19 +29,19 @@ static uint32_t lobby_limit(struct http *http, int listener)
 }
 
 /* Returns the listener's counter for this kind of capacity. */
-static atomic_uint *listener_counter(struct http *http, const struct place *place)
+static atomic_uint *listener_counter(struct http *http, const struct capacity *capacity)
 {
-    return &http->listeners[place->listener].places[place->kind];
+    return &http->listeners[capacity->listener].places[capacity->kind];
 }
 
 /* Returns the counter in which the client's address counts this connection. Returns NULL for an operator, and for a
  * client at the admin listener, which are not limited by address. */
-static atomic_uint *address_counter(const struct place *place)
+static atomic_uint *address_counter(const struct capacity *capacity)
 {
-    if (place->kind == PLACE_LOBBY)
-        return &place->address->in_lobby;
-    if (place->kind == PLACE_CLIENT && place->listener == LISTENER_MAIN)
-        return &place->address->connections;
+    if (capacity->kind == PLACE_LOBBY)
+        return &capacity->address->in_lobby;
+    if (capacity->kind == PLACE_CLIENT && capacity->listener == LISTENER_MAIN)
+        return &capacity->address->connections;
     return NULL;
 }
 
@@ -55,15 +55,16 @@ static bool increment_if_below(atomic_uint *count, uint32_t limit)
 }
 
 /* Takes capacity for a client or an operator, if some is free. */
-static bool try_occupy(struct http *http, const struct place *place)
+static bool try_occupy(struct http *http, const struct capacity *capacity)
 {
-    uint32_t limit = place->kind == PLACE_CLIENT ? client_limit(http, place->listener) : HTTP_OPERATOR_CONNECTIONS;
-    atomic_uint *address_count = address_counter(place);
+    uint32_t limit =
+        capacity->kind == PLACE_CLIENT ? client_limit(http, capacity->listener) : HTTP_OPERATOR_CONNECTIONS;
+    atomic_uint *address_count = address_counter(capacity);
 
     /* Count the connection for the address first, and undo that if the listener is full. */
     if (address_count != NULL && !increment_if_below(address_count, address_limit(http)))
         return false;
-    if (increment_if_below(listener_counter(http, place), limit))
+    if (increment_if_below(listener_counter(http, capacity), limit))
         return true;
     if (address_count != NULL)
         atomic_fetch_sub(address_count, 1);
@@ -71,49 +72,49 @@ static bool try_occupy(struct http *http, const struct place *place)
 }
 
 /* Counts a connection regardless of the limits. */
-static void occupy_beyond_limits(struct http *http, const struct place *place)
+static void occupy_beyond_limits(struct http *http, const struct capacity *capacity)
 {
-    atomic_uint *address_count = address_counter(place);
+    atomic_uint *address_count = address_counter(capacity);
     if (address_count != NULL)
         atomic_fetch_add(address_count, 1);
-    atomic_fetch_add(listener_counter(http, place), 1);
+    atomic_fetch_add(listener_counter(http, capacity), 1);
 }
 
-struct place places_enter(struct http *http, int listener, struct address *address)
+struct capacity capacity_take(struct http *http, int listener, struct address *address)
 {
-    struct place place = {PLACE_CLIENT, listener, address};
-    if (try_occupy(http, &place))
-        return place;
-    place.kind = PLACE_LOBBY;
-    occupy_beyond_limits(http, &place);
-    return place;
+    struct capacity capacity = {PLACE_CLIENT, listener, address};
+    if (try_occupy(http, &capacity))
+        return capacity;
+    capacity.kind = PLACE_LOBBY;
+    occupy_beyond_limits(http, &capacity);
+    return capacity;
 }
 
-void places_leave(struct http *http, const struct place *place)
+void capacity_release(struct http *http, const struct capacity *capacity)
 {
-    atomic_uint *address_count = address_counter(place);
+    atomic_uint *address_count = address_counter(capacity);
     if (address_count != NULL)
         atomic_fetch_sub(address_count, 1);
-    atomic_fetch_sub(listener_counter(http, place), 1);
+    atomic_fetch_sub(listener_counter(http, capacity), 1);
 
     /* The first loop does not accept while the lobby is full, so tell it that there is room again. */
-    if (place->kind == PLACE_LOBBY && atomic_load(&http->listeners[place->listener].is_full))
+    if (capacity->kind == PLACE_LOBBY && atomic_load(&http->listeners[capacity->listener].is_full))
         mailbox_wake(&http->loops[0].mailbox);
 }
 
-bool places_move(struct http *http, struct place *place, enum place_kind kind)
+bool capacity_move(struct http *http, struct capacity *capacity, enum capacity_kind kind)
 {
-    assert(place->kind == PLACE_LOBBY && kind != PLACE_LOBBY);
-    const struct place new_place = {kind, place->listener, place->address};
-    if (!try_occupy(http, &new_place))
+    assert(capacity->kind == PLACE_LOBBY && kind != PLACE_LOBBY);
+    const struct capacity new_capacity = {kind, capacity->listener, capacity->address};
+    if (!try_occupy(http, &new_capacity))
         return false;
 
-    places_leave(http, place);
-    *place = new_place;
+    capacity_release(http, capacity);
+    *capacity = new_capacity;
     return true;
 }
 
-bool places_can_swap(struct http *http, const struct place *waiting, const struct place *taken)
+bool capacity_can_swap(struct http *http, const struct capacity *waiting, const struct capacity *taken)
 {
     if (taken->listener != waiting->listener)
         return false;
@@ -124,32 +125,32 @@ bool places_can_swap(struct http *http, const struct place *waiting, const struc
     return atomic_load(&waiting->address->connections) < address_limit(http);
 }
 
-void places_force(struct http *http, struct place *place)
+void capacity_force(struct http *http, struct capacity *capacity)
 {
-    assert(place->kind == PLACE_LOBBY);
-    places_leave(http, place);
-    place->kind = PLACE_CLIENT;
-    occupy_beyond_limits(http, place);
+    assert(capacity->kind == PLACE_LOBBY);
+    capacity_release(http, capacity);
+    capacity->kind = PLACE_CLIENT;
+    occupy_beyond_limits(http, capacity);
 }
 
-bool places_are_exceeded(struct http *http, const struct place *place)
+bool capacity_is_exceeded(struct http *http, const struct capacity *capacity)
 {
-    const atomic_uint *address_count = address_counter(place);
-    return atomic_load(listener_counter(http, place)) > client_limit(http, place->listener) ||
+    const atomic_uint *address_count = address_counter(capacity);
+    return atomic_load(listener_counter(http, capacity)) > client_limit(http, capacity->listener) ||
            (address_count != NULL && atomic_load(address_count) > address_limit(http));
 }
 
-bool places_are_full(struct http *http, int listener)
+bool capacity_is_full(struct http *http, int listener)
 {
     return atomic_load(&http->listeners[listener].places[PLACE_CLIENT]) >= client_limit(http, listener);
 }
 
-bool places_lobby_is_full(struct http *http, int listener)
+bool capacity_lobby_is_full(struct http *http, int listener)
 {
     return atomic_load(&http->listeners[listener].places[PLACE_LOBBY]) >= lobby_limit(http, listener);
 }
 
-uint32_t places_lobby_share(struct http *http, int listener)
+uint32_t capacity_lobby_share(struct http *http, int listener)
 {
     return lobby_limit(http, listener) / 2 / http->loops_count;
 }

@@ -11,43 +11,43 @@
  * again, whatever clients do, and they cannot take the capacity for operators.
  *
  * Thread: any. */
-#ifndef HTTP_PLACES_H
-#define HTTP_PLACES_H
+#ifndef HTTP_CAPACITY_H
+#define HTTP_CAPACITY_H
 
 #include "http/request/internal/address_limits.h"
 
 struct http;
 
-enum place_kind { PLACE_CLIENT, PLACE_LOBBY, PLACE_OPERATOR, PLACE_KINDS };
+enum capacity_kind { PLACE_CLIENT, PLACE_LOBBY, PLACE_OPERATOR, PLACE_KINDS };
 
-struct place {
-    enum place_kind kind;
+struct capacity {
+    enum capacity_kind kind;
     int listener;            /* index in http->listeners */
     struct address *address; /* borrowed */
 };
 
 /* Gives a new connection capacity for clients, or else puts it into the lobby. Only one thread may call it, and only
- * while places_lobby_is_full is false. */
-struct place places_enter(struct http *http, int listener, struct address *address);
+ * while capacity_lobby_is_full is false. */
+struct capacity capacity_take(struct http *http, int listener, struct address *address);
 /* Frees a connection's capacity. */
-void places_leave(struct http *http, const struct place *place);
+void capacity_release(struct http *http, const struct capacity *capacity);
 /* Moves a connection from the lobby to capacity of this kind. Returns false, and changes nothing, if none is free. */
-bool places_move(struct http *http, struct place *place, enum place_kind kind);
+bool capacity_move(struct http *http, struct capacity *capacity, enum capacity_kind kind);
 /* Returns whether the connection `waiting` in the lobby could use the capacity of the client `taken`, if that were
  * closed. */
-bool places_can_swap(struct http *http, const struct place *waiting, const struct place *taken);
+bool capacity_can_swap(struct http *http, const struct capacity *waiting, const struct capacity *taken);
 /* Moves a connection from the lobby to the capacity for clients, regardless of the limits. The caller closes
  * another. */
-void places_force(struct http *http, struct place *place);
+void capacity_force(struct http *http, struct capacity *capacity);
 /* Returns whether the listener or the address of this client has more connections than its limit. That happens after
  * the limit was lowered. */
-bool places_are_exceeded(struct http *http, const struct place *place);
+bool capacity_is_exceeded(struct http *http, const struct capacity *capacity);
 /* Returns whether all capacity for clients is in use. */
-bool places_are_full(struct http *http, int listener);
+bool capacity_is_full(struct http *http, int listener);
 /* Returns whether the lobby is full, so that the listener cannot accept another connection. */
-bool places_lobby_is_full(struct http *http, int listener);
+bool capacity_lobby_is_full(struct http *http, int listener);
 /* Returns how many connections of the lobby one event loop may keep. All loops together keep at most half of the
  * lobby, so that it has room for new ones. */
-uint32_t places_lobby_share(struct http *http, int listener);
+uint32_t capacity_lobby_share(struct http *http, int listener);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and checks a request's header block (head.h).
+/* Reads and checks a request's header block (header_block.h).
  *
  * libmicrohttpd 1.0 refuses folded lines, NULs and line ends other than CR LF. An older version (an "old library")
  * accepts these faults, and hides them by stripping them from the names and values. Two checks reveal them:
@@ -7,7 +7,7 @@
  * 1. The header block must have the size that its names and values would have in the usual form, "Name: value" CR LF.
  * 2. Two faults can cancel out in that sum. But the strings point into the received header block, so their addresses
  *    must also be spaced as in the usual form. The addresses are only compared, never used to read memory. */
-#include "http/server/head.h"
+#include "http/server/header_block.h"
 
 #include <microhttpd.h>
 #include <stdint.h>
@@ -23,14 +23,14 @@
 enum { BLANK_LEN = 1, COLON_LEN = 1, LINE_END_LEN = 2 };
 
 /* What on_header has found in the header lines so far. */
-struct head_scan {
+struct header_block_scan {
     struct exchange *ex;
     size_t usual_size;           /* size of the lines so far in the usual form */
     uintptr_t next_line_address; /* expected address of the next line: right after the CR LF of the previous one */
     bool is_malformed, has_gap;
 };
 
-bool head_library_is_strict(void)
+bool header_block_library_is_strict(void)
 {
     return strtoul(MHD_get_version(), NULL, 10) >= 1;
 }
@@ -191,20 +191,20 @@ static bool is_good_header(const char *name, size_t name_len, const char *value,
 static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char *name, size_t name_len,
                                  const char *value, size_t value_len)
 {
-    struct head_scan *head = cls;
+    struct header_block_scan *block = cls;
     (void)kind;
     if (!is_good_header(name, name_len, value, value_len)) {
-        head->is_malformed = true;
+        block->is_malformed = true;
         return MHD_NO; /* ends the iteration */
     }
 
     /* For the two checks at the top of this file: note whether this line begins where the previous one should end, and
      * add up the size that the lines have in the usual form. */
-    head->has_gap |= (uintptr_t)name != head->next_line_address;
-    head->next_line_address = (uintptr_t)value + value_len + LINE_END_LEN;
-    head->usual_size += name_len + COLON_LEN + BLANK_LEN + value_len + LINE_END_LEN;
+    block->has_gap |= (uintptr_t)name != block->next_line_address;
+    block->next_line_address = (uintptr_t)value + value_len + LINE_END_LEN;
+    block->usual_size += name_len + COLON_LEN + BLANK_LEN + value_len + LINE_END_LEN;
 
-    store_header(&head->ex->req.headers, name, trim_unless_transfer_encoding(head->ex, name, value, value_len));
+    store_header(&block->ex->req.headers, name, trim_unless_transfer_encoding(block->ex, name, value, value_len));
     return MHD_YES;
 }
 
@@ -220,21 +220,21 @@ static bool is_good_target(struct bytes target)
 /* An old library accepts some malformed heads, and silently drops bytes from them. This function detects that with the
  * two checks at the top of this file. If either check fails, the connection is closed after the reply. If bytes may be
  * lost, a request other than GET or HEAD is also refused. */
-static enum err check_layout(const struct head_scan *head, const char *method, struct why *why)
+static enum err check_layout(const struct header_block_scan *block, const char *method, struct why *why)
 {
     const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(connection_of(head->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+        MHD_get_connection_info(connection_of(block->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
     size_t size = info == NULL ? SIZE_MAX : info->header_size; /* an unknown size counts as too large */
-    size_t usual_size = head->usual_size + LINE_END_LEN;
+    size_t usual_size = block->usual_size + LINE_END_LEN;
 
-    /* A gap means that a line does not begin where the previous one should end. head->has_gap covers the header lines.
+    /* A gap means that a line does not begin where the previous one should end. block->has_gap covers the header lines.
      * Check the end here: `method` points to the first byte of the header block, and the empty line after the last
      * header must end exactly `size` bytes later. */
     uintptr_t start_address = (uintptr_t)method;
-    uintptr_t expected_end_address = head->next_line_address + LINE_END_LEN;
+    uintptr_t expected_end_address = block->next_line_address + LINE_END_LEN;
     bool has_gap_at_end = expected_end_address - start_address != size;
-    bool has_gap = head->has_gap || has_gap_at_end;
-    head->ex->must_close |= has_gap || size != usual_size;
+    bool has_gap = block->has_gap || has_gap_at_end;
+    block->ex->must_close |= has_gap || size != usual_size;
 
     /* A gap, or a header block larger than its usual form, means that the library has dropped bytes. For example, a NUL
      * after the "a" would turn "DELETE /ab" into "DELETE /a", which deletes the wrong data. A smaller header block
@@ -261,19 +261,19 @@ static enum err check_framing(const struct request_headers *headers, bool is_htt
     return OK;
 }
 
-enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why)
+enum err header_block_read(struct exchange *ex, const char *method, const char *version, struct why *why)
 {
     /* Prepare the two checks for an old library: compute the usual size of the request line, and the address at which
      * the first header should begin. `method` points to the first byte of the received header block. */
     size_t request_line_len = strlen(method) + BLANK_LEN + ex->req.target.len + BLANK_LEN + strlen(version);
-    struct head_scan head = {.ex = ex,
-                             .usual_size = request_line_len + LINE_END_LEN,
-                             .next_line_address = (uintptr_t)method + request_line_len + LINE_END_LEN};
+    struct header_block_scan block = {.ex = ex,
+                                      .usual_size = request_line_len + LINE_END_LEN,
+                                      .next_line_address = (uintptr_t)method + request_line_len + LINE_END_LEN};
     if (!is_good_target(ex->req.target))
         return why_set(why, ERR_BAD_REQUEST, "the request target must not have blanks or control characters");
 
-    MHD_get_connection_values_n(connection_of(ex)->handle, MHD_HEADER_KIND, on_header, &head);
-    if (head.is_malformed)
+    MHD_get_connection_values_n(connection_of(ex)->handle, MHD_HEADER_KIND, on_header, &block);
+    if (block.is_malformed)
         return why_set(why, ERR_BAD_REQUEST,
                        "the headers must be lines 'Name: value' that end with CR LF, without "
                        "folded lines, control characters, or a blank before the colon");
@@ -284,7 +284,7 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
      * a chunked body on the same connection. */
     ex->must_close |= ex->req.headers.has_transfer_encoding;
     enum err err = check_framing(&ex->req.headers, is_http_1_0, why);
-    if (err == OK && !head_library_is_strict()) /* an old library */
-        err = check_layout(&head, method, why);
+    if (err == OK && !header_block_library_is_strict()) /* an old library */
+        err = check_layout(&block, method, why);
     return err;
 }
