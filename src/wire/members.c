@@ -137,7 +137,7 @@ static void row_fields(struct codec *codec, struct members_row *row)
     codec_check(codec, row->name[0] == 0 || name_is_valid(bytes_of_string(row->name)));
 }
 
-static void place_fields(struct codec *codec, struct members_place *place)
+static void replica_set_fields(struct codec *codec, struct members_place *place)
 {
     codec_u8(codec, &place->count, RAFT_MEMBERS_MAX);
     for (uint8_t i = 0; i < place->count; i++)
@@ -152,10 +152,10 @@ static void previous_row_fields(struct codec *codec, struct members_was *was)
 }
 
 /* Writes or reads the replica set that a slot had before an operation. */
-static void previous_place_fields(struct codec *codec, struct members_moved *moved)
+static void previous_replica_set_fields(struct codec *codec, struct members_moved *moved)
 {
     codec_u32(codec, &moved->slot, SLOTS_MAX - 1);
-    place_fields(codec, &moved->from);
+    replica_set_fields(codec, &moved->from);
 }
 
 /* Writes or reads an operation, such as the addition or the replacement of a node. The state MEMBERS_OPERATION_NONE
@@ -176,7 +176,7 @@ static void operation_fields(struct codec *codec, struct members_operation *oper
      * unchanged), the states of the members, and the replica sets of the slots. */
     codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
     CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, previous_row_fields);
-    CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, previous_place_fields);
+    CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, previous_replica_set_fields);
 }
 
 /* Writes or reads the whole table, except the version byte before it. */
@@ -185,7 +185,7 @@ static void members_fields(struct codec *codec, struct members *members)
     codec_u8(codec, &members->replica_count, RAFT_MEMBERS_MAX);
     codec_u32(codec, &members->feature_level, UINT32_MAX);
     CODEC_ARRAY(codec, members->rows, members->rows_count, MEMBERS_ROWS_MAX, row_fields);
-    CODEC_ARRAY(codec, members->places, members->places_count, SLOTS_MAX, place_fields);
+    CODEC_ARRAY(codec, members->places, members->places_count, SLOTS_MAX, replica_set_fields);
 
     operation_fields(codec, &members->operation);
     codec_u32(codec, &members->earlier_count, MEMBERS_EARLIER_MAX);

@@ -491,9 +491,9 @@ static enum err read_for_end(struct job_source source, const struct command_dele
 {
     struct user_row after = {0};
     if (row->ends_in_parts && removes_user_rows(row)) {
-        const struct selection *place = &command->selection;
-        after.from_uid = place->from_uid;
-        after.channel = (struct channel){(uint8_t)type_filter_get(place->channel_type), place->channel_id};
+        const struct selection *resume = &command->selection;
+        after.from_uid = resume->from_uid;
+        after.channel = (struct channel){(uint8_t)type_filter_get(resume->channel_type), resume->channel_id};
     }
 
     enum err err = user_rows_read(source, &row->selection, &after, ret_users, why);

@@ -33,11 +33,11 @@ static struct window_row *copy_row(const struct window_row *row)
     return copy;
 }
 
-/* Replaces the row in *place, which may be NULL, with a copy of `row`. */
-static void replace_with_copy(struct window_row **place, const struct window_row *row)
+/* Replaces the row in *pointer, which may be NULL, with a copy of `row`. */
+static void replace_with_copy(struct window_row **pointer, const struct window_row *row)
 {
-    free(*place);
-    *place = copy_row(row);
+    free(*pointer);
+    *pointer = copy_row(row);
 }
 
 /* Orders rows by channel type, channel id and user. */
