@@ -4,8 +4,8 @@
  * target. The *sink* on the receiver writes them, and checks that they are complete. src/node chooses the kind, sends
  * the chunks and limits the rate.
  *
- * - Sender: msg_source_open, msg_source_estimate, msg_source_start, then msg_source_next with the cursor of the
- *   previous chunk until it is done, then msg_source_end.
+ * - Sender: msg_source_open, msg_source_estimate, msg_source_start, then
+ *   msg_source_next with the cursor of the previous chunk until it is done, then msg_source_end.
  * - Sink: msg_sink_begin, then msg_sink_rows for each chunk in order, then msg_sink_finish. The caller writes and syncs
  *   the batches that msg_sink_begin and msg_sink_finish fill. After a restart, call msg_sink_resume.
  *

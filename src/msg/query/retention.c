@@ -893,8 +893,8 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
 }
 
 /* Counts the messages that would be deleted if the legal hold named query->hold_to_lift were removed. One query counts
- * only a part of the slot. It returns the position where it stopped in ret->next (a channel) and ret->ttl_place (a sort
- * key in that channel's ttl rows). The next query passes these as query->after and query->ttl_place. */
+ * only a part of the slot. It returns the position where it stopped in ret->next (a channel) and ret->ttl_place (a
+ * sort key in that channel's ttl rows). The next query passes these as query->after and query->ttl_place. */
 static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                              struct msg_rules *ret, struct why *why)
 {
