@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `delete-log list` lists the newest deletes, and `delete-log show` shows the state of one delete on each replica.
- * The server lists the delete log by slot, not by time. So the list reads the whole log, and keeps and sorts the
- * newest records. With -o ndjson or csv, it writes the server's list unsorted. */
+/* `delete-log list` lists the newest deletes, and `delete-log show` shows the state of one delete on each replica. */
 #include "base/alloc.h"
 #include "client/url.h"
 #include "ctl/common/plain.h"

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Says what a certificate of erasure means, for a reader who does not know Lethe.
  *
- * A certificate has one part for each signing node. All parts describe the same thing, so parts[0] stands for all. That
- * thing is either the `record` of one delete or edit, or a `job` that has deleted the messages of a selection; the
- * other pointer is NULL. Counts and times are stated for each slot, and certificate_sum combines them.
+ * All parts of a certificate describe the same thing, so parts[0] stands for all. That thing is either the `record` of
+ * one delete or edit, or a `job` that has deleted the messages of a selection; the other pointer is NULL. Counts and
+ * times are stated for each slot, and certificate_sum combines them.
  *
  * The certificate of a job withholds the names of the users, and may withhold those of the channels. `verified_names`
- * has the names that the reader has given and that were verified against the job, or is NULL.
- *
- * The issuer is the node that has put the certificate together. */
+ * has the names that the reader has given and that were verified against the job, or is NULL. */
 #include "ctl/deletes/summary.h"
 
 #include <inttypes.h>

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the input of `lethectl import`, one JSON object on each line, and hands the lines in batches to the threads
  * that send them to the server. Importing a file again must not store its messages twice. So the lines get import
- * positions (import.c), by which the server recognizes them: the times 5, 5, 7 give the positions (5, 1), (5, 2), (7,
- * 1). Thread: main. */
+ * positions (import.c), by which the server recognizes them. Thread: main. */
 #include "ctl/messages/import.h"
 
 #include "base/alloc.h"
@@ -260,8 +259,9 @@ static uint64_t read_time(const struct jvalue *time)
     return time_ms;
 }
 
-/* Gives an item the timestamp and the import position with which it will be sent. Call it in the order of the input,
- * because each position follows from the previous one of the channel. */
+/* Gives an item the timestamp and the import position with which it will be sent. For example, the times 5, 5, 7 give
+ * the positions (5, 1), (5, 2), (7, 1). Call it in the order of the input, because each position follows from the
+ * previous one of the channel. */
 static void set_import_position(const struct import *import, const struct jvalue *line, struct import_item *item)
 {
     struct import_position *channel_position = &item->target->import_position;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes that delete messages in one channel: by range, seqs, age or number to keep. The server resolves the
  * request against the channel's current state after a linearizable read, and writes explicit ranges to the Raft log.
- * Every replica therefore deletes the same messages. That read is the *preview*: it finds the ranges and counts that
- * the delete would have. A dry run stops after it. A short delete of given seqs needs no read (needs_preview). */
+ * Every replica therefore deletes the same messages. The read is called the *preview*, and finds the ranges and counts
+ * that the delete would have. A dry run stops after it. A short delete of given seqs needs no read (needs_preview). */
 #include <inttypes.h>
 
 #include "base/ranges.h"
