@@ -22,10 +22,9 @@ RUN_HERE = {"make run", "make assistant", "make chat"}
 RUN_ELSEWHERE = {
     "make demo": ("scripts/mk/platform.mk", r"GOALS \?= demo "),
     "make test": (".ci/run", r'"make test" '),
-    "make prosody-check": ("scripts/mk/test.mk", r" prosody-check "),
     DOCKER_COMMAND: ("tests/system/docker/run.py", r"\{DOCKER_COMMAND\}"),
 }
-NOT_COMMANDS = {"#>", "/messages/deleteRange", "VACUUM FULL", "sync_interval: always"}
+NOT_COMMANDS = {"#>", "VACUUM FULL", "sync_interval: always"}
 START_SECONDS = 180  # the command may install a package first
 
 
@@ -75,8 +74,9 @@ def check_page(port):
 
 def run_blocks(port):
     ((_, steps),) = read_page(PAGE)
+    environment = os.environ | {"LETHE_SERVER": f"http://localhost:{port}"}
     with tempfile.TemporaryDirectory(prefix="lethe-readme-") as folder:
-        results = run_script(steps, folder, os.environ, lambda text: text.replace(":5001", f":{port}"))
+        results = run_script(steps, folder, environment, lambda text: text.replace(":5001", f":{port}"))
     faults = [fault for section in faults_by_section("README.md", results).values() for fault in section]
     check(not faults, "\n".join(faults))
 

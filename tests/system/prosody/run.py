@@ -140,7 +140,8 @@ def test_deleting_an_account_erases_the_person_through_a_kill(site):
         f"| her texts that others can still read | {without[0]} | {with_lethe[0]} |\n"
         f"| files that have them | {without[1]} | {with_lethe[1]}, with a certificate |\n"
     )
-    check(table in pathlib.Path(ROOT, "README.md").read_text(encoding="utf-8"), f"README.md must have:\n{table}{files}")
+    page = "docs/guides/prosody.md"
+    check(table in pathlib.Path(ROOT, page).read_text(encoding="utf-8"), f"{page} must have:\n{table}{files}")
     return f"texts and files: {without} without Lethe, {with_lethe} with it"
 
 
