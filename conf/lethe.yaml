@@ -169,7 +169,7 @@ storage:
   #memory_bytes: 0
   # Which thread does small writes to a fast disk. With 'loop', the node's event loop does them, which saves waking another thread. With 'thread', a separate thread does them, so that the event loop can work meanwhile. 'auto' chooses 'loop' on machines with up to four processors.
   # Must be one of auto|loop|thread. Applied by a restart.
-  #disk_jobs: auto
+  #disk_batches: auto
   # If the free disk space falls below this size, new messages are refused with 507. Reads and deletes continue.
   # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
   #soft_free_bytes: 512MiB

@@ -33,7 +33,7 @@ struct config_view *config_view_new(const struct config *config, const struct co
         config_view->values[i] = (struct http_config_value){
             .key = config_key(option),
             .value = option_text(config, option, &config_view->texts),
-            .source = config_source_name(config->sources[i]),
+            .source = config_layer_name(config->layers[i]),
             .is_reloadable = config_is_reloadable(option),
             .after_restart = needs_restart ? option_text(next, option, &config_view->texts) : NULL};
     }

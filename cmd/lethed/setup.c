@@ -77,11 +77,11 @@ bool setup_adopt_stored_cluster(struct config *config)
 
     /* Replace only the values that the operator has not set. cluster_id is the option 'cluster.name'. */
     const struct store_identity *identity = store_identity(store);
-    if (config->sources[CONFIG_OPTION_cluster_id] == CONFIG_DEFAULT) {
+    if (config->layers[CONFIG_OPTION_cluster_id] == CONFIG_DEFAULT) {
         free((char *)config->cluster_id);
         config->cluster_id = alloc_string(identity->cluster_id);
     }
-    if (config->sources[CONFIG_OPTION_slot_count] == CONFIG_DEFAULT)
+    if (config->layers[CONFIG_OPTION_slot_count] == CONFIG_DEFAULT)
         config->slot_count = identity->slot_count;
     store_close(store);
     return true;

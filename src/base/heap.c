@@ -16,7 +16,7 @@ void heap_init(struct heap *heap)
 void heap_done(struct heap *heap)
 {
     for (size_t i = 0; i < heap->count; i++)
-        heap->nodes[i]->place = 0;
+        heap->nodes[i]->position = 0;
     free(heap->nodes);
     heap_init(heap);
 }
@@ -27,54 +27,54 @@ static bool is_before(const struct heap_node *a, const struct heap_node *b)
     return a->key != b->key ? a->key < b->key : a->order < b->order;
 }
 
-static struct heap_node *node_at(const struct heap *heap, size_t place)
+static struct heap_node *node_at(const struct heap *heap, size_t position)
 {
-    return heap->nodes[place - 1];
+    return heap->nodes[position - 1];
 }
 
-static void set_place(struct heap *heap, struct heap_node *node, size_t place)
+static void set_position(struct heap *heap, struct heap_node *node, size_t position)
 {
-    heap->nodes[place - 1] = node;
-    node->place = place;
+    heap->nodes[position - 1] = node;
+    node->position = position;
 }
 
 /* Moves a node towards the root until its parent is not later. */
 static void sift_up(struct heap *heap, struct heap_node *node)
 {
-    size_t place = node->place;
-    while (place > 1 && is_before(node, node_at(heap, place / 2))) {
-        set_place(heap, node_at(heap, place / 2), place);
-        place /= 2;
+    size_t position = node->position;
+    while (position > 1 && is_before(node, node_at(heap, position / 2))) {
+        set_position(heap, node_at(heap, position / 2), position);
+        position /= 2;
     }
-    set_place(heap, node, place);
+    set_position(heap, node, position);
 }
 
 /* Moves a node towards the leaves until no child is earlier. */
 static void sift_down(struct heap *heap, struct heap_node *node)
 {
-    size_t place = node->place;
-    while (place * 2 <= heap->count) {
-        size_t left = place * 2, right = left + 1;
+    size_t position = node->position;
+    while (position * 2 <= heap->count) {
+        size_t left = position * 2, right = left + 1;
         bool is_right_earlier = right <= heap->count && is_before(node_at(heap, right), node_at(heap, left));
         size_t child = is_right_earlier ? right : left;
 
         if (!is_before(node_at(heap, child), node))
             break;
-        set_place(heap, node_at(heap, child), place);
-        place = child;
+        set_position(heap, node_at(heap, child), position);
+        position = child;
     }
-    set_place(heap, node, place);
+    set_position(heap, node, position);
 }
 
 void heap_push(struct heap *heap, struct heap_node *node, uint64_t key)
 {
-    assert(node->place == 0); /* it is in no heap yet */
+    assert(node->position == 0); /* it is in no heap yet */
     heap->nodes = alloc_grow(heap->nodes, heap->count, &heap->capacity, sizeof(struct heap_node *));
     node->key = key;
     node->order = heap->next_order++; /* of two equal deadlines, the one that was pushed first comes first */
 
     heap->count++;
-    set_place(heap, node, heap->count);
+    set_position(heap, node, heap->count);
     sift_up(heap, node);
 }
 
@@ -85,19 +85,19 @@ struct heap_node *heap_peek(const struct heap *heap)
 
 void heap_remove(struct heap *heap, struct heap_node *node)
 {
-    if (node->place == 0)
+    if (node->position == 0)
         return;
 
-    size_t place = node->place;
-    assert(place <= heap->count && heap->nodes[place - 1] == node);
+    size_t position = node->position;
+    assert(position <= heap->count && heap->nodes[position - 1] == node);
     struct heap_node *last = heap->nodes[heap->count - 1];
     heap->count--;
-    node->place = 0;
+    node->position = 0;
     if (last == node)
         return;
 
     /* The last node fills the gap. It may belong above or below that position. */
-    set_place(heap, last, place);
+    set_position(heap, last, position);
     sift_up(heap, last);
     sift_down(heap, last);
 }

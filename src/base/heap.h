@@ -10,7 +10,7 @@
 
 struct heap_node {
     uint64_t key, order; /* the deadline, and a counter that breaks ties; only the heap may change them */
-    size_t place;        /* 1-based position in the heap's array; 0: not in a heap */
+    size_t position;     /* 1-based position in the heap's array; 0: not in a heap */
 };
 
 struct heap {

@@ -26,7 +26,7 @@ enum config_option {
         CONFIG_OPTIONS_COUNT
 };
 
-enum config_source { CONFIG_DEFAULT, CONFIG_FILE, CONFIG_ENV, CONFIG_FLAG };
+enum config_layer { CONFIG_DEFAULT, CONFIG_FILE, CONFIG_ENV, CONFIG_FLAG };
 
 /* One of cluster.members. */
 struct config_member {
@@ -36,7 +36,7 @@ struct config_member {
 
 struct config {
     CONFIG_TABLE(CONFIG_FIELD, CONFIG_FIELD, CONFIG_FIELD) /* strings and lists are owned */
-    enum config_source sources[CONFIG_OPTIONS_COUNT];
+    enum config_layer layers[CONFIG_OPTIONS_COUNT];
     struct config_member *members; /* owned; cluster.members, parsed and sorted by name */
     size_t members_count;
     /* This field and store_threads are derived from the machine's size (machine.c); see struct node_options. */
@@ -79,7 +79,7 @@ void config_print_help(struct buf *out);
 const char *config_key(enum config_option option); /* such as "http.listen" */
 /* Appends the option's value as it is written in the YAML file. */
 void config_value_text(const struct config *config, enum config_option option, struct buf *out);
-const char *config_source_name(enum config_source source);
+const char *config_layer_name(enum config_layer layer);
 /* Returns whether the option has the same value in both configurations. The layer that has set it does not matter. */
 bool config_is_equal(const struct config *a, const struct config *b, enum config_option option);
 bool config_is_reloadable(enum config_option option); /* whether SIGHUP applies a new value, without a restart */

@@ -31,15 +31,15 @@ static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
 static void fit_http_defaults(struct config *config, uint64_t affordable_threads, uint64_t machine_bytes)
 {
     /* The number of threads can only rise above its default. */
-    if (config->sources[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
+    if (config->layers[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
         config->threads = clamp(affordable_threads, /* least */ config->threads, HTTP_THREADS_MOST);
 
     /* The other two limits can only fall below their defaults. The bodies of requests and replies may take an eighth of
      * the memory, and the connections another eighth. */
     uint64_t eighth_bytes = machine_bytes / 8;
-    if (config->sources[CONFIG_OPTION_max_inflight_bytes] == CONFIG_DEFAULT)
+    if (config->layers[CONFIG_OPTION_max_inflight_bytes] == CONFIG_DEFAULT)
         config->max_inflight_bytes = clamp(eighth_bytes, 8 * CONFIG_MIB, /* most */ config->max_inflight_bytes);
-    if (config->sources[CONFIG_OPTION_max_connections] == CONFIG_DEFAULT)
+    if (config->layers[CONFIG_OPTION_max_connections] == CONFIG_DEFAULT)
         config->max_connections =
             clamp(eighth_bytes / CONNECTION_BYTES, CONNECTIONS_LEAST, /* most */ config->max_connections);
 }

@@ -133,7 +133,7 @@ struct config_list {
       "How long a client_msg_no is remembered. Within this time, a retry gets the result of the first send. A later retry stores the message again.") \
     NODE(memory_bytes, "storage.memory_bytes", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RESTART, \
       "Total memory for the caches and write buffers of this node. It does not include the memory for connections and requests. 0 means a quarter of the memory of the machine or container. Any other value must be at least 8MiB.") \
-    NODE(disk_jobs, "storage.disk_jobs", CHOICE, "auto", 0, 0, "auto|loop|thread", RESTART, \
+    NODE(disk_batches, "storage.disk_batches", CHOICE, "auto", 0, 0, "auto|loop|thread", RESTART, \
       "Which thread does small writes to a fast disk. With 'loop', the node's event loop does them, which saves waking another thread. With 'thread', a separate thread does them, so that the event loop can work meanwhile. 'auto' chooses 'loop' on machines with up to four processors.") \
     NODE(disk_soft_free_bytes, "storage.soft_free_bytes", SIZE, 512 * CONFIG_MIB, 0, 1024 * CONFIG_GIB, "", RELOAD, \
       "If the free disk space falls below this size, new messages are refused with 507. Reads and deletes continue.") \

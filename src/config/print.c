@@ -15,11 +15,11 @@ static const struct {
 #undef X
 };
 
-const char *config_source_name(enum config_source source)
+const char *config_layer_name(enum config_layer layer)
 {
     static const char *const names[] = {"default", "file", "env", "flag"};
-    assert((size_t)source < ARRAY_LEN(names));
-    return names[source];
+    assert((size_t)layer < ARRAY_LEN(names));
+    return names[layer];
 }
 
 static void print_indent(size_t depth, struct buf *out)
@@ -101,7 +101,7 @@ void config_print(const struct config *config, struct buf *out)
 
         size_t column = out->len - start;
         int padding = column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0;
-        buf_printf(out, "%*s # %s, %s\n", padding, "", config_source_name(config->sources[i]),
+        buf_printf(out, "%*s # %s, %s\n", padding, "", config_layer_name(config->layers[i]),
                    change_texts[config_table_rows[i].change]);
         previous_key = key;
     }

@@ -246,7 +246,7 @@ static struct config_list split_list(const char *text)
 }
 
 enum err config_table_set_list_take(struct config *config, enum config_option option, struct config_list items,
-                                    enum config_source source, struct why *why)
+                                    enum config_layer layer, struct why *why)
 {
     const struct config_row *row = &config_table_rows[option];
     enum err err = OK;
@@ -272,11 +272,11 @@ enum err config_table_set_list_take(struct config *config, enum config_option op
     struct config_list *field = field_of(config, option);
     config_list_done(field);
     *field = items;
-    config->sources[option] = source;
+    config->layers[option] = layer;
     return OK;
 }
 
-enum err config_table_set(struct config *config, enum config_option option, const char *text, enum config_source source,
+enum err config_table_set(struct config *config, enum config_option option, const char *text, enum config_layer layer,
                           struct why *why)
 {
     enum err err = OK;
@@ -295,11 +295,11 @@ enum err config_table_set(struct config *config, enum config_option option, cons
         err = set_bool(config, option, text, why);
         break;
     case CONFIG_IS_LIST: /* this call records the layer itself */
-        return config_table_set_list_take(config, option, split_list(text), source, why);
+        return config_table_set_list_take(config, option, split_list(text), layer, why);
     }
 
     if (err == OK)
-        config->sources[option] = source;
+        config->layers[option] = layer;
     return err;
 }
 
@@ -414,8 +414,8 @@ void config_exchange_reloadable(struct config *a, struct config *b)
     if (config_is_reloadable(CONFIG_OPTION_##field)) {                                                                 \
         a->field = b->field;                                                                                           \
         b->field = old_a.field;                                                                                        \
-        a->sources[CONFIG_OPTION_##field] = b->sources[CONFIG_OPTION_##field];                                         \
-        b->sources[CONFIG_OPTION_##field] = old_a.sources[CONFIG_OPTION_##field];                                      \
+        a->layers[CONFIG_OPTION_##field] = b->layers[CONFIG_OPTION_##field];                                           \
+        b->layers[CONFIG_OPTION_##field] = old_a.layers[CONFIG_OPTION_##field];                                        \
     }
     CONFIG_TABLE(X, X, X)
 #undef X

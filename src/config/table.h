@@ -56,10 +56,10 @@ void config_table_set_string(const char **field, const char *text);
 /* Parses `text` and sets the option. Errors: ERR_BAD_CONFIG  the value is invalid; `why` names the option and its
  * limits */
 MUST_USE enum err config_table_set(struct config *config, enum config_option option, const char *text,
-                                   enum config_source source, struct why *why);
+                                   enum config_layer layer, struct why *why);
 /* Sets an option of type LIST. Takes ownership of items, also on failure. */
 MUST_USE enum err config_table_set_list_take(struct config *config, enum config_option option, struct config_list items,
-                                             enum config_source source, struct why *why);
+                                             enum config_layer layer, struct why *why);
 /* Appends the limits of a numeric option: "1KiB to 8MiB". */
 void config_table_print_range(const struct config_row *row, struct buf *out);
 /* Sets all options to their defaults, and the other fields to 0. */

@@ -4,8 +4,8 @@
  * target. The *sink* on the receiver writes them, and checks that they are complete. src/node chooses the kind, sends
  * the chunks and limits the rate.
  *
- * - Sender: msg_source_open, msg_source_estimate, msg_source_start, then
- *   msg_source_next with the cursor of the previous chunk until it is done, then msg_source_end.
+ * - Sender: msg_install_sender_open, msg_install_sender_estimate, msg_install_sender_start, then
+ *   msg_install_sender_next with the cursor of the previous chunk until it is done, then msg_install_sender_end.
  * - Sink: msg_sink_begin, then msg_sink_rows for each chunk in order, then msg_sink_finish. The caller writes and syncs
  *   the batches that msg_sink_begin and msg_sink_finish fill. After a restart, call msg_sink_resume.
  *
@@ -22,31 +22,32 @@
 enum msg_install_kind { MSG_INSTALL_DELTA = 1, MSG_INSTALL_FULL = 2 }; /* the same values as RAFT_DELTA and RAFT_FULL */
 
 /* ---- sender ------------------------------------------------------------------------------------ */
-struct msg_source;
+struct msg_install_sender;
 
-struct msg_source_info {
+struct msg_install_sender_info {
     uint64_t applied_index, applied_term; /* the target of the install */
     struct hash128 digest;                /* of the slot at applied_index */
     uint64_t floor;                       /* delete records up to this log index were removed */
 };
 
-struct msg_source_estimate {
+struct msg_install_sender_estimate {
     bool delta_possible;              /* the delete log reaches back to the base */
     uint64_t full_bytes, delta_bytes; /* approximate; delta_bytes is UINT64_MAX if not possible */
     uint64_t full_rows, delta_rows;   /* approximate; delta_rows is UINT64_MAX if not possible */
 };
 
 /* Opens a sender on a new snapshot, in constant time. Close the sender before the store. */
-MUST_USE enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret, struct why *why);
-void msg_source_close(struct msg_source *source); /* NULL is fine */
-void msg_source_info(const struct msg_source *source, struct msg_source_info *ret);
+MUST_USE enum err msg_install_sender_open(struct msg *msg, uint32_t slot, struct msg_install_sender **ret,
+                                          struct why *why);
+void msg_install_sender_close(struct msg_install_sender *sender); /* NULL is fine */
+void msg_install_sender_info(const struct msg_install_sender *sender, struct msg_install_sender_info *ret);
 /* Estimates the size of a delta since base and of a full install. Takes a few seeks per channel of the slot. */
-MUST_USE enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct msg_source_estimate *ret,
-                                      struct why *why);
-/* Sets what to send. Call it once, before the first msg_source_next. base: for a delta; 0 for a full install.
+MUST_USE enum err msg_install_sender_estimate(struct msg_install_sender *sender, uint64_t base,
+                                              struct msg_install_sender_estimate *ret, struct why *why);
+/* Sets what to send. Call it once, before the first msg_install_sender_next. base: for a delta; 0 for a full install.
  * ERR_CONFLICT: a delta since base is not possible. */
-MUST_USE enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind, uint64_t base,
-                                   struct why *why);
+MUST_USE enum err msg_install_sender_start(struct msg_install_sender *sender, enum msg_install_kind kind, uint64_t base,
+                                           struct why *why);
 /*
  * Adds the rows after cursor to chunk, which the caller has begun with chunk_out_init. It adds at most max_rows and
  * about max_bytes (0: the limits of a chunk), but at least one row if any is left. The same cursor always gives the
@@ -54,13 +55,14 @@ MUST_USE enum err msg_source_start(struct msg_source *source, enum msg_install_k
  * *ret_done: this is the last chunk. Send it even if it is empty, because the sink needs its cursor.
  * Errors: ERR_BAD_FORMAT  the cursor is not from this sender
  */
-MUST_USE enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_t max_rows, size_t max_bytes,
-                                  struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done, struct why *why);
+MUST_USE enum err msg_install_sender_next(struct msg_install_sender *sender, struct bytes cursor, uint32_t max_rows,
+                                          size_t max_bytes, struct chunk_out *chunk, struct buf *ret_cursor,
+                                          bool *ret_done, struct why *why);
 /* Fills in the END frame, which follows the last chunk and lets the sink check that it has all rows. Sets target,
  * digest, counts and counts_count; the caller sets the other fields.
  * Errors: ERR_BAD_FORMAT  `cursor` is not the one that came with the last chunk */
-MUST_USE enum err msg_source_end(const struct msg_source *source, struct bytes cursor, struct chunk_end *ret,
-                                 struct why *why);
+MUST_USE enum err msg_install_sender_end(const struct msg_install_sender *sender, struct bytes cursor,
+                                         struct chunk_end *ret, struct why *why);
 
 /* ---- sink -------------------------------------------------------------------------------------- */
 struct msg_sink;

@@ -56,10 +56,10 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
-static void ttl_place_fields(struct codec *codec, struct msg_ttl_place *place)
+static void ttl_sort_key_fields(struct codec *codec, struct msg_ttl_sort_key *sort_key)
 {
-    codec_u64(codec, &place->from_ms, UINT64_MAX);
-    codec_bool(codec, &place->is_counted);
+    codec_u64(codec, &sort_key->from_ms, UINT64_MAX);
+    codec_bool(codec, &sort_key->is_counted);
 }
 
 static void preview_query_fields(struct codec *codec, struct msg_delete_request *query)
@@ -212,7 +212,7 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
             retention_rule_fields(codec, &query->rules.rule);
         codec_bool(codec, &query->rules.is_one_channel);
         codec_block(codec, &query->rules.hold_to_lift, HOLD_NAME_MAX_BYTES);
-        ttl_place_fields(codec, &query->rules.ttl_place);
+        ttl_sort_key_fields(codec, &query->rules.ttl_sort_key);
         codec_channel(codec, &query->rules.after, /* may_be_none */ true);
         return true;
     case MSG_QUERY_FEED:
@@ -532,7 +532,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         retention_rules_fields(codec, &answer->rules.rules);
         CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels, &answer->rules.held_messages);
         codec_channel(codec, &answer->rules.next, /* may_be_none */ true);
-        ttl_place_fields(codec, &answer->rules.ttl_place);
+        ttl_sort_key_fields(codec, &answer->rules.ttl_sort_key);
         return;
     case MSG_QUERY_KINDS:
         break;

@@ -104,11 +104,11 @@ static inline uint64_t msg_job_index_to_confirm(const struct msg_delete_job *job
 }
 
 /* The sort key of a job in a list. Lists descend, by `major` and then by `minor`. */
-struct msg_job_place {
+struct msg_job_sort_key {
     uint64_t major, minor;
 };
 
-static inline bool msg_job_place_is_below(struct msg_job_place one, struct msg_job_place other)
+static inline bool msg_job_sort_key_is_below(struct msg_job_sort_key one, struct msg_job_sort_key other)
 {
     return one.major < other.major || (one.major == other.major && one.minor < other.minor);
 }
@@ -151,24 +151,24 @@ struct msg_jobs_query {
     struct msg_period recent; /* AWAITED: a proof of this period is recent. The node that answers sets it */
     bool skips_damaged;       /* a damaged job does not fail the query: see msg_delete_jobs.has_damaged */
     /* For lists in pages: */
-    struct bytes operator_name; /* only the jobs of this operator; empty: of all */
-    struct msg_job_place below; /* only the jobs below this sort key */
+    struct bytes operator_name;    /* only the jobs of this operator; empty: of all */
+    struct msg_job_sort_key below; /* only the jobs below this sort key */
 };
 
 /* Returns the sort key of a job in a list that comes in pages. Except in NEWEST, it is the same in all slots. */
-static inline struct msg_job_place msg_job_place_of(uint8_t list, const struct msg_delete_job *job)
+static inline struct msg_job_sort_key msg_job_sort_key_of(uint8_t list, const struct msg_delete_job *job)
 {
     if (list == MSG_JOBS_NEWEST)
-        return (struct msg_job_place){job->log_index, 0};
-    return (struct msg_job_place){job->began_ms, job_id_hash(job->job)};
+        return (struct msg_job_sort_key){job->log_index, 0};
+    return (struct msg_job_sort_key){job->began_ms, job_id_hash(job->job)};
 }
 
 struct msg_delete_jobs {
     const struct msg_delete_job *items;
-    uint32_t count;            /* of a page: at most MSG_JOBS_PAGE_MAX */
-    bool more;                 /* the page has ended early. This can be set even if it has no jobs */
-    struct msg_job_place last; /* with `more`: the list continues below this sort key */
-    bool has_damaged;          /* damaged jobs are left out. WITH_IDS has an item with is_damaged for each */
+    uint32_t count;               /* of a page: at most MSG_JOBS_PAGE_MAX */
+    bool more;                    /* the page has ended early. This can be set even if it has no jobs */
+    struct msg_job_sort_key last; /* with `more`: the list continues below this sort key */
+    bool has_damaged;             /* damaged jobs are left out. WITH_IDS has an item with is_damaged for each */
     uint64_t applied_index;
 };
 

@@ -254,7 +254,7 @@ struct msg_lags {
 
 /* A dry run counts what would expire if a legal hold were lifted. If a channel has more expired ttls than one query
  * reads, this says where the count continues. */
-struct msg_ttl_place {
+struct msg_ttl_sort_key {
     uint64_t from_ms; /* the ttls that end earlier are counted; 0: the channel is complete */
     bool is_counted;  /* the channel is already counted among those that lose messages */
 };
@@ -268,18 +268,18 @@ struct msg_rules_query {
 
     /* Not empty: count the messages that rules, limits and ttls would delete now without the hold of this name. */
     struct bytes hold_to_lift;
-    struct msg_ttl_place ttl_place; /* in the channel `after`; that of the previous answer */
+    struct msg_ttl_sort_key ttl_sort_key; /* in the channel `after`; that of the previous answer */
 
     struct channel after; /* `next` of the previous answer; no id: from the beginning */
     uint64_t now_ms;      /* the node that answers sets it */
 };
 
 struct msg_rules {
-    struct retention_rules rules;   /* of the slot */
-    uint64_t messages, channels;    /* the messages that would be deleted, and the number of their channels */
-    uint64_t held_messages;         /* further ones that the rule would delete if no legal hold covered them */
-    struct channel next;            /* no id: the slot has no more channels */
-    struct msg_ttl_place ttl_place; /* in the channel `next` */
+    struct retention_rules rules;         /* of the slot */
+    uint64_t messages, channels;          /* the messages that would be deleted, and the number of their channels */
+    uint64_t held_messages;               /* further ones that the rule would delete if no legal hold covered them */
+    struct channel next;                  /* no id: the slot has no more channels */
+    struct msg_ttl_sort_key ttl_sort_key; /* in the channel `next` */
 };
 
 /* ---- queries as values, for msg_ask and msg/remote.h ------------------------------------------- */

@@ -130,7 +130,7 @@ enum err net_address_of_listener(const char *text, struct net_address *ret, stru
     return OK;
 }
 
-bool net_address_of_caller(const char *remote, const char *configured, struct net_address *ret)
+bool net_address_of_inbound(const char *remote, const char *configured, struct net_address *ret)
 {
     struct net_addresses found;
     char text[NET_ADDRESS_MAX_BYTES];

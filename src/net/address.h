@@ -35,7 +35,7 @@ MUST_USE enum err net_address_of_listener(const char *text, struct net_address *
 /* Builds a fallback address for a peer whose DNS entry may be outdated. If the peer is configured as "node2:7101" and
  * has connected to this node from `remote`, "10.0.0.7:40312", the result is 10.0.0.7:7101. `remote` is a result of
  * net_address_format. Returns false if `configured` has a numeric host, because DNS cannot be at fault then. */
-bool net_address_of_caller(const char *remote, const char *configured, struct net_address *ret);
+bool net_address_of_inbound(const char *remote, const char *configured, struct net_address *ret);
 
 /* A running lookup of a host name. */
 struct net_lookup;

@@ -467,7 +467,7 @@ static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum h
 /* Returns the bytes that have left the send queue but still wait in the link's output buffer. They count towards the
  * limit for bulk data. For urgent data the result is 0, so that bulk data cannot cause heartbeats to be
  * dropped. */
-static size_t bulk_bytes_in_link(const struct net_outlet *outlet, enum net_lane priority)
+static size_t bulk_bytes_in_link(const struct net_outlet *outlet, enum net_priority priority)
 {
     bool counts = priority == NET_BULK && outlet->state == NET_OUTLET_OPEN;
     return counts ? net_link_waiting_bytes(outlet->link) : 0;
@@ -484,7 +484,7 @@ static bool record_sent_or_dropped(struct net_outlet *outlet, bool is_added)
     return is_added;
 }
 
-bool net_send_packet(struct net *net, node_id to, enum net_lane priority, const struct raft_packet *packet)
+bool net_send_packet(struct net *net, node_id to, enum net_priority priority, const struct raft_packet *packet)
 {
     struct net_outlet *outlet = outlet_for_sending(net, to, HELLO_LANE_MAIN);
     if (outlet == NULL)
@@ -506,7 +506,7 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
         return false;
 
     /* Choose the priority on that connection: only the frames with which nodes compare their clocks overtake others. */
-    enum net_lane priority = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
+    enum net_priority priority = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
     bool is_added = net_sendq_add_frame(&outlet->sendq, priority, kind, body, bulk_bytes_in_link(outlet, priority));
     return record_sent_or_dropped(outlet, is_added);
 }

@@ -24,7 +24,7 @@ struct net_loop;
 /* The two priorities of a send queue.
  * URGENT: heartbeats, votes and their replies. They overtake everything in BULK.
  * BULK: Raft appends, operations that are forwarded to another node, and digests. */
-enum net_lane { NET_URGENT, NET_BULK, NET_LANES };
+enum net_priority { NET_URGENT, NET_BULK, NET_PRIORITIES };
 
 struct net_member {
     node_id id;
@@ -160,7 +160,8 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity, 
 
 /* Adds a packet to the send queue of the peer; net_flush sends it. Returns false, and counts the packet as
  * dropped, if there is no connection or the queue is full. wire/packet.h describes valid packets. */
-MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane priority, const struct raft_packet *packet);
+MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_priority priority,
+                              const struct raft_packet *packet);
 /* Queues a frame that is not a Raft message for the peer `to`; net_flush sends it. `kind` (wire/frame.h) is REQUEST,
  * RESPONSE, DIGESTS, NOTIFICATION, CLOCK or INSTALL. Returns false, and drops the frame, if there is no connection or
  * the queue is full. */

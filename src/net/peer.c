@@ -121,7 +121,7 @@ static bool outlet_add_inbound_address(struct net_outlet *outlet)
     if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX)
         return false;
     /* Combine the link's remote IP with the port of the peer's configured address. */
-    if (!net_address_of_caller(in->remote, peer->address, &address))
+    if (!net_address_of_inbound(in->remote, peer->address, &address))
         return false;
 
     /* Do not try an address twice. */

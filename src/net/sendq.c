@@ -27,7 +27,7 @@ void net_sendq_init(struct net_sendq *sendq, size_t urgent_max_bytes, size_t bul
 
 void net_sendq_clear(struct net_sendq *sendq)
 {
-    for (unsigned i = 0; i < NET_LANES; i++) {
+    for (unsigned i = 0; i < NET_PRIORITIES; i++) {
         struct net_fifo *fifo = &sendq->fifos[i];
         while (fifo->first_sealed != NULL) {
             struct net_sealed *sealed = fifo->first_sealed;
@@ -48,7 +48,7 @@ void net_sendq_done(struct net_sendq *sendq)
     net_sendq_clear(sendq);
 }
 
-size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane priority)
+size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_priority priority)
 {
     return sendq->fifos[priority].sealed_bytes + sendq->fifos[priority].buf.len;
 }
@@ -90,7 +90,7 @@ static bool fifo_has_space(const struct net_fifo *fifo, size_t new_bytes, size_t
     return used < fifo->max_bytes && new_bytes <= fifo->max_bytes - used;
 }
 
-bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane priority, const struct raft_packet *packet,
+bool net_sendq_add_packet(struct net_sendq *sendq, enum net_priority priority, const struct raft_packet *packet,
                           size_t bytes_in_link)
 {
     struct net_fifo *fifo = &sendq->fifos[priority];
@@ -121,7 +121,7 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane priority, const
     return true;
 }
 
-bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane priority, uint8_t kind, struct bytes body,
+bool net_sendq_add_frame(struct net_sendq *sendq, enum net_priority priority, uint8_t kind, struct bytes body,
                          size_t bytes_in_link)
 {
     struct net_fifo *fifo = &sendq->fifos[priority];
@@ -137,7 +137,7 @@ bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane priority, uint8_
 
 void net_sendq_seal(struct net_sendq *sendq)
 {
-    for (unsigned i = 0; i < NET_LANES; i++)
+    for (unsigned i = 0; i < NET_PRIORITIES; i++)
         fifo_seal(&sendq->fifos[i]);
 }
 

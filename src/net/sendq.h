@@ -30,7 +30,7 @@ struct net_fifo {
 };
 
 struct net_sendq {
-    struct net_fifo fifos[NET_LANES];
+    struct net_fifo fifos[NET_PRIORITIES];
 };
 
 void net_sendq_init(struct net_sendq *sendq, size_t urgent_max_bytes, size_t bulk_max_bytes);
@@ -38,14 +38,14 @@ void net_sendq_clear(struct net_sendq *sendq); /* discards all frames; the queue
 void net_sendq_done(struct net_sendq *sendq);  /* frees the queue's memory */
 
 /* Bytes in the FIFO, sealed or not. */
-size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane priority);
+size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_priority priority);
 
 /* Adds a packet. Returns false if the FIFO is full, or the packet is larger than a frame. bytes_in_link is the amount
  * of data that has left the queue but is not sent yet; it counts towards the FIFO's limit. */
-MUST_USE bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane priority, const struct raft_packet *packet,
-                                   size_t bytes_in_link);
+MUST_USE bool net_sendq_add_packet(struct net_sendq *sendq, enum net_priority priority,
+                                   const struct raft_packet *packet, size_t bytes_in_link);
 /* Adds a frame, like net_sendq_add_packet. Asserts that body is within frame_max_bytes(kind). */
-MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane priority, uint8_t kind, struct bytes body,
+MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_priority priority, uint8_t kind, struct bytes body,
                                   size_t bytes_in_link);
 
 /* *Seals* all frames: completes them, so that no more packets are added to them and net_sendq_move can take them. */

@@ -163,11 +163,11 @@ static void return_tasks_to_owners(struct list *tasks)
 
 /* Processes the part INSTALL of a batch: reports the installs whose last rows are now written, though not yet synced,
  * and returns the part's tasks to their owners. */
-static void process_install_part(struct node *node, struct node_disk_job *job)
+static void process_install_part(struct node *node, struct node_disk_batch *batch)
 {
-    for (uint32_t i = 0; i < job->installed_count; i++)
-        receiver_on_final_batch_written(node_group(node, job->installed[i].slot));
-    return_tasks_to_owners(&job->install_tasks);
+    for (uint32_t i = 0; i < batch->installed_count; i++)
+        receiver_on_final_batch_written(node_group(node, batch->installed[i].slot));
+    return_tasks_to_owners(&batch->install_tasks);
 }
 
 /* Parks the group's entries that the batch could not apply without a disk read, and starts to prefetch their rows. This
@@ -183,13 +183,13 @@ static void park_unapplied(struct group *group, struct disk_apply *apply)
 }
 
 /* Processes the part APPLY of a batch, in which the disk thread has applied committed entries. */
-static void process_apply_part(struct node *node, struct node_disk_job *job)
+static void process_apply_part(struct node *node, struct node_disk_batch *batch)
 {
-    for (uint32_t r = 0; r < job->apply.runs_count; r++) {
-        const struct disk_run *run = &job->apply.runs[r];
+    for (uint32_t r = 0; r < batch->apply.runs_count; r++) {
+        const struct disk_run *run = &batch->apply.runs[r];
         struct group *group = node_group(node, run->slot);
         if (run->count > 0) /* the disk thread has reduced count to the entries that it could apply */
-            process_applied_run(node, run, &job->apply.entries[run->first]);
+            process_applied_run(node, run, &batch->apply.entries[run->first]);
 
         /* A run ends in one of three ways. If an entry needs a damaged row, the replica halts. If an entry needs a disk
          * read, the rest of the run is parked. Otherwise the run is complete, and the new digest is recorded for the
@@ -197,26 +197,26 @@ static void process_apply_part(struct node *node, struct node_disk_job *job)
         if (run->damage != NULL)
             damage_stops_apply(group, run->damage);
         else if (run->unapplied_count > 0)
-            park_unapplied(group, &job->apply);
+            park_unapplied(group, &batch->apply);
         else if (run->wants_digest)
             digest_on_applied(group, &run->applied);
     }
 
-    disk_apply_clear(node, &job->apply);
+    disk_apply_clear(node, &batch->apply);
 }
 
 /* Processes the part WRITE of a batch. Its write batch is synced, so this reports the log writes, log compactions and
  * installs in it as durable. */
-static void process_write_part(struct node *node, struct node_disk_job *job)
+static void process_write_part(struct node *node, struct node_disk_batch *batch)
 {
-    struct disk_write *write = &job->write;
+    struct disk_write *write = &batch->write;
     for (uint32_t i = 0; i < write->tickets_count; i++)
         group_persisted(node_group(node, write->tickets[i].slot), write->tickets[i].seq);
     for (uint32_t i = 0; i < write->compactions_count; i++)
         group_log_compacted(node_group(node, write->compactions[i].slot), write->compactions[i].to);
-    for (uint32_t i = 0; i < job->installed_count; i++)
-        receiver_on_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
-    return_tasks_to_owners(&job->write_tasks);
+    for (uint32_t i = 0; i < batch->installed_count; i++)
+        receiver_on_durable(node_group(node, batch->installed[i].slot), batch->installed[i].target);
+    return_tasks_to_owners(&batch->write_tasks);
 
     /* A renewal of the log's files takes several batches, so request the next one, unless the node is stopping
      * (has_begun_drain). */
@@ -224,34 +224,34 @@ static void process_write_part(struct node *node, struct node_disk_job *job)
         disk_continue_renewal(node);
 
     disk_write_clear(write);
-    disk_installed_clear(job);
+    disk_installed_clear(batch);
 }
 
-bool node_disk_done(struct node *node, struct node_disk_job *job)
+bool node_disk_done(struct node *node, struct node_disk_batch *batch)
 {
     ASSERT_THREAD(&node->loop);
-    assert(job == node->disk->in_flight);
-    unsigned part = job->part_to_report;
+    assert(batch == node->disk->in_flight);
+    unsigned part = batch->part_to_report;
     assert(part < NODE_DISK_PARTS);
 
     node->now_ms = node_now_us(node) / 1000;
-    if (job->err[part] != OK && !node->is_failed)
-        node_fail(node, job->err[part], job->why[part].text);
+    if (batch->err[part] != OK && !node->is_failed)
+        node_fail(node, batch->err[part], batch->why[part].text);
 
     if (!node->is_failed) {
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
-            process_install_part(node, job);
+            process_install_part(node, batch);
             break;
         case NODE_DISK_APPLY:
-            process_apply_part(node, job);
+            process_apply_part(node, batch);
             break;
         case NODE_DISK_WRITE:
-            process_write_part(node, job);
+            process_write_part(node, batch);
             break;
         case NODE_DISK_UPKEEP:
             /* Calls may have waited for this new measurement of the free disk space. */
-            if (space_update(node, &job->space))
+            if (space_update(node, &batch->space))
                 route_retry_all(node);
             break;
         case NODE_DISK_PARTS:
@@ -260,15 +260,15 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
     }
 
     /* Advance also after a failure, so that the batch returns to the node after its last part. */
-    job->part_to_report = disk_part_from(job, part + 1);
-    if (job->part_to_report == NODE_DISK_PARTS)
+    batch->part_to_report = disk_part_from(batch, part + 1);
+    if (batch->part_to_report == NODE_DISK_PARTS)
         node->disk->in_flight = NULL;
     return node->disk->in_flight == NULL;
 }
 
-void node_disk_abandon(struct node *node, struct node_disk_job *job)
+void node_disk_abandon(struct node *node, struct node_disk_batch *batch)
 {
-    assert(job == node->disk->in_flight);
+    assert(batch == node->disk->in_flight);
     node->disk->in_flight = NULL;
     node->is_failed = true;
 }

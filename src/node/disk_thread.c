@@ -15,7 +15,7 @@
 
 /* The loop may run batches below this size itself. For larger batches, the cost of waking the disk thread is
  * negligible. */
-enum { SHORT_JOB_BYTES = 64 << 10 };
+enum { SHORT_BATCH_BYTES = 64 << 10 };
 
 /* Time that a batch may spend on reading log entries from the disk; it leaves the remaining entries to the next batch.
  * After a restart there can be millions, and disk_watch would mistake such a long batch for a write that hangs. */
@@ -210,12 +210,12 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
  * The promise file is normally written after the log. Suppose that it has term 5, and the log is rewritten to end in
  * term 4. After a crash between the two writes, the log would end before the promised position, and the next start
  * would take that for lost data. So in this case the promise file is written first. */
-static enum err lower_promises(const struct node_disk_job *job, struct why *why)
+static enum err lower_promises(const struct node_disk_batch *batch, struct why *why)
 {
-    struct promise *promise = store_promise(job->node->store);
+    struct promise *promise = store_promise(batch->node->store);
     bool is_lowered = false;
-    for (uint32_t i = 0; i < job->write.tickets_count; i++) {
-        const struct disk_ticket *ticket = &job->write.tickets[i];
+    for (uint32_t i = 0; i < batch->write.tickets_count; i++) {
+        const struct disk_ticket *ticket = &batch->write.tickets[i];
         struct promise_row row;
         if (!ticket->is_rewritten)
             continue;
@@ -251,17 +251,17 @@ static enum err run_queued_tasks(struct list *tasks, struct store_batch *rows, s
 
 /* Runs the part INSTALL: writes the last rows of finished installs, and then runs the tasks of the running ones.
  * Nothing is synced before the part WRITE. */
-static enum err run_install_part(struct node_disk_job *job, struct why *why)
+static enum err run_install_part(struct node_disk_batch *batch, struct why *why)
 {
     /* A finished install also replaces the slot's log, which may then end before the position in the promise file. The
      * next start would take that for lost data, so lower the position first. */
-    enum err err = job->installed_count > 0 ? lower_promises(job, why) : OK;
-    for (uint32_t i = 0; i < job->installed_count && err == OK; i++) {
+    enum err err = batch->installed_count > 0 ? lower_promises(batch, why) : OK;
+    for (uint32_t i = 0; i < batch->installed_count && err == OK; i++) {
         FAILPOINT("install.last");
-        err = store_write(job->node->store, job->installed[i].batch, /* sync */ false, why);
+        err = store_write(batch->node->store, batch->installed[i].batch, /* sync */ false, why);
         FAILPOINT("install.written");
     }
-    return err == OK ? run_queued_tasks(&job->install_tasks, /* rows */ NULL, why) : err;
+    return err == OK ? run_queued_tasks(&batch->install_tasks, /* rows */ NULL, why) : err;
 }
 
 /* Leaves all entries of `run` unapplied, because stopped_run, an earlier run of the same slot, has stopped early. After
@@ -279,26 +279,26 @@ static void skip_run(struct disk_run *run, const struct disk_run *stopped_run)
 }
 
 /* Applies the runs of the batch in order. Their last changes stay in the open batch. */
-static enum err apply_runs(struct node_disk_job *job, struct why *why)
+static enum err apply_runs(struct node_disk_batch *batch, struct why *why)
 {
-    struct node *node = job->node;
+    struct node *node = batch->node;
     struct log_reads reads = {0};
     store_value_init(&reads.value);
 
     enum err err = OK;
     bool has_stopped_run = false; /* whether any run of this batch has stopped early */
-    for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
-        struct disk_run *run = &job->apply.runs[r];
+    for (uint32_t r = 0; r < batch->apply.runs_count && err == OK; r++) {
+        struct disk_run *run = &batch->apply.runs[r];
 
         /* A run stops early at an entry that needs a damaged row or a disk read. A slot's entries must be applied in
          * order, so its later runs are then skipped. */
-        const struct disk_run *stopped_run = has_stopped_run ? find_stopped_run(&job->apply, run) : NULL;
+        const struct disk_run *stopped_run = has_stopped_run ? find_stopped_run(&batch->apply, run) : NULL;
         if (stopped_run != NULL) {
             skip_run(run, stopped_run);
             continue;
         }
 
-        err = apply_run(node, &job->apply, run, &reads, why);
+        err = apply_run(node, &batch->apply, run, &reads, why);
         bool is_stopped = run->damage != NULL || run->unapplied_count > 0;
         has_stopped_run |= is_stopped;
         if (run->damage != NULL) /* the replica halts, so there is nothing to compare */
@@ -307,7 +307,7 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
         /* A run's digest must describe the slot's rows at the end of that run. Normally run_apply_part records the
          * digests after all runs, so that the open batch is written only once. But if the next run changes the same
          * slot, this run's digest must be recorded before that change. */
-        bool has_next_run_of_slot = r + 1 < job->apply.runs_count && job->apply.runs[r + 1].slot == run->slot;
+        bool has_next_run_of_slot = r + 1 < batch->apply.runs_count && batch->apply.runs[r + 1].slot == run->slot;
         if (err == OK && has_next_run_of_slot && !is_stopped)
             err = record_digest(node, run, why);
     }
@@ -316,10 +316,10 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
 }
 
 /* Runs the part APPLY: applies all runs, and writes their rows to the store without a sync. */
-static enum err run_apply_part(struct node_disk_job *job, struct why *why)
+static enum err run_apply_part(struct node_disk_batch *batch, struct why *why)
 {
-    struct node *node = job->node;
-    enum err err = apply_runs(job, why);
+    struct node *node = batch->node;
+    enum err err = apply_runs(batch, why);
     if (err == OK) {
         FAILPOINT("apply.flush");
         err = msg_apply_flush(node->msg, why);
@@ -330,8 +330,8 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
 
     /* Record the slot's digest in run->applied for each fully applied run. Skip a run that has one already: apply_runs
      * records it early if the next run would change it. */
-    for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
-        struct disk_run *run = &job->apply.runs[r];
+    for (uint32_t r = 0; r < batch->apply.runs_count && err == OK; r++) {
+        struct disk_run *run = &batch->apply.runs[r];
         bool is_recorded = run->applied.index != 0; /* run->applied starts zeroed, and log indexes start at 1 */
         if (run->wants_digest && run->unapplied_count == 0 && !is_recorded)
             err = record_digest(node, run, why);
@@ -341,18 +341,18 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
 
 /* Triggers the failpoints that apply only to some writes: those with tasks (such as storing an install marker), log
  * compactions or finished installs. Called once before the write batch is written, and once after it is synced. */
-static void trigger_write_failpoints(const struct node_disk_job *job, bool is_synced)
+static void trigger_write_failpoints(const struct node_disk_batch *batch, bool is_synced)
 {
-    const struct disk_write *write = &job->write;
-    if (!list_is_empty(&job->write_tasks) && !is_synced)
+    const struct disk_write *write = &batch->write;
+    if (!list_is_empty(&batch->write_tasks) && !is_synced)
         FAILPOINT("receiver.marker");
-    else if (!list_is_empty(&job->write_tasks))
+    else if (!list_is_empty(&batch->write_tasks))
         FAILPOINT("receiver.marked");
     if (write->compactions_count > 0 && !is_synced)
         FAILPOINT("compact.begin");
     else if (write->compactions_count > 0)
         FAILPOINT("compact.synced");
-    if (job->installed_count > 0 && is_synced)
+    if (batch->installed_count > 0 && is_synced)
         FAILPOINT("install.synced");
 }
 
@@ -386,20 +386,20 @@ static enum err write_batch(struct node *node, struct disk_write *write, bool ha
  * If a log ends before its recorded position at the next start, the node concludes that the disk has lost writes. A
  * crash between the two writes must not look like that, so the log is written first. lower_promises handles the
  * opposite case, in which a recorded position must move back. */
-static enum err run_write_part(struct node_disk_job *job, struct why *why)
+static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
 {
-    struct node *node = job->node;
+    struct node *node = batch->node;
     uint64_t began_us = node_now_us(node);
-    enum err err = run_queued_tasks(&job->write_tasks, job->write.batch, why);
+    enum err err = run_queued_tasks(&batch->write_tasks, batch->write.batch, why);
     if (err == OK)
-        err = lower_promises(job, why);
+        err = lower_promises(batch, why);
 
     if (err == OK) {
-        trigger_write_failpoints(job, /* is_synced */ false);
+        trigger_write_failpoints(batch, /* is_synced */ false);
         FAILPOINT("write.begin");
-        err = write_batch(node, &job->write, /* has_installed */ job->installed_count > 0, why);
+        err = write_batch(node, &batch->write, /* has_installed */ batch->installed_count > 0, why);
         FAILPOINT("write.synced");
-        trigger_write_failpoints(job, /* is_synced */ true);
+        trigger_write_failpoints(batch, /* is_synced */ true);
     }
     if (err == OK && FAILPOINT_FAILS("write.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint after the write");
@@ -411,8 +411,8 @@ static enum err run_write_part(struct node_disk_job *job, struct why *why)
     /* The write batch is durable, so record each slot's new term, vote and last entry. The part UPKEEP syncs the
      * file. */
     struct promise *promise = store_promise(node->store);
-    for (uint32_t i = 0; i < job->write.tickets_count; i++)
-        promise_set(promise, job->write.tickets[i].slot, &job->write.tickets[i].promise);
+    for (uint32_t i = 0; i < batch->write.tickets_count; i++)
+        promise_set(promise, batch->write.tickets[i].slot, &batch->write.tickets[i].promise);
     FAILPOINT("promise.begin");
     err = promise_is_dirty(promise) ? promise_write(promise, why) : OK;
     FAILPOINT("promise.written");
@@ -421,55 +421,56 @@ static enum err run_write_part(struct node_disk_job *job, struct why *why)
 
 /* Runs the part UPKEEP, which the loop requests about once a second: syncs the promise file, saves the alarms,
  * measures the free space, and asks the store whether its background work has failed. */
-static enum err run_upkeep_part(struct node_disk_job *job, struct why *why)
+static enum err run_upkeep_part(struct node_disk_batch *batch, struct why *why)
 {
-    enum err err = store_sync_promises(job->node->store, /* is_last */ false, why);
+    enum err err = store_sync_promises(batch->node->store, /* is_last */ false, why);
     FAILPOINT("promise.synced");
     if (err != OK)
         return err;
 
-    alarm_save(job->node);
-    space_measure(job->node, &job->space);
-    return store_poll(job->node->store, why);
+    alarm_save(batch->node);
+    space_measure(batch->node, &batch->space);
+    return store_poll(batch->node->store, why);
 }
 
-bool node_disk_is_short(const struct node_disk_job *job)
+bool node_disk_is_short(const struct node_disk_batch *batch)
 {
-    bool rewrites_log = job->write.moved_slot_plus_1 != 0 || job->write.renews_log || job->write.continues_renewal;
-    if (job->has_install || rewrites_log || job->apply.reads_log)
+    bool rewrites_log =
+        batch->write.moved_slot_plus_1 != 0 || batch->write.renews_log || batch->write.continues_renewal;
+    if (batch->has_install || rewrites_log || batch->apply.reads_log)
         return false;
-    return job->apply.bytes < SHORT_JOB_BYTES && store_batch_bytes(job->write.batch) < SHORT_JOB_BYTES;
+    return batch->apply.bytes < SHORT_BATCH_BYTES && store_batch_bytes(batch->write.batch) < SHORT_BATCH_BYTES;
 }
 
-bool node_disk_run(struct node_disk_job *job)
+bool node_disk_run(struct node_disk_batch *batch)
 {
-    unsigned part = job->part_to_run;
+    unsigned part = batch->part_to_run;
     assert(part < NODE_DISK_PARTS);
-    struct why *why = &job->why[part];
+    struct why *why = &batch->why[part];
 
     /* After a failed part, the later parts do nothing, but each of them is still reported to the loop. */
-    if (!job->has_failed) {
-        store_count_reads(&job->node->disk->job_reads);
+    if (!batch->has_failed) {
+        store_count_reads(&batch->node->disk->batch_reads);
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
-            job->err[part] = run_install_part(job, why);
+            batch->err[part] = run_install_part(batch, why);
             break;
         case NODE_DISK_APPLY:
-            job->err[part] = run_apply_part(job, why);
+            batch->err[part] = run_apply_part(batch, why);
             break;
         case NODE_DISK_WRITE:
-            job->err[part] = run_write_part(job, why);
+            batch->err[part] = run_write_part(batch, why);
             break;
         case NODE_DISK_UPKEEP:
-            job->err[part] = run_upkeep_part(job, why);
+            batch->err[part] = run_upkeep_part(batch, why);
             break;
         case NODE_DISK_PARTS:
             break;
         }
         store_count_reads(NULL);
-        job->has_failed = job->err[part] != OK;
+        batch->has_failed = batch->err[part] != OK;
     }
 
-    job->part_to_run = disk_part_from(job, part + 1);
-    return job->part_to_run < NODE_DISK_PARTS;
+    batch->part_to_run = disk_part_from(batch, part + 1);
+    return batch->part_to_run < NODE_DISK_PARTS;
 }

@@ -102,7 +102,7 @@ struct cluster_standing node_standing(const struct node *node);
  * The network code must call this before it delivers anything from `from`, and even if it refuses the handshake. While
  * a non-member stays connected, repeat the call every few seconds, because the claim expires. Do not call this for a
  * node that has no cluster yet, or that only asks who is there (a probe). */
-void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity);
+void node_peer_inbound(struct node *node, node_id from, const char *name, const struct cluster_identity *identity);
 /* Returns whether the stored member table has more than one node, or `otherwise` if the store has no readable table. */
 bool node_has_peers(struct store *store, bool otherwise);
 /* As node_call_start, but from the loop and without the queue: for calls from other nodes. */
@@ -120,42 +120,42 @@ enum { NODE_DISK_STUCK_MS = 30000 };     /* if a disk batch makes no progress fo
 enum { NODE_BACKLOG_STUCK_MS = 900000 }; /* the same while the batch may be waiting for a compaction */
 /* Returns whether the batch is short enough to run on the loop's thread: it has few bytes, and does not install rows,
  * read entries from the Raft log, or rewrite the log's files. */
-bool node_disk_is_short(const struct node_disk_job *job);
+bool node_disk_is_short(const struct node_disk_batch *batch);
 
 /* ---- the disk thread ------------------------------------------------------------------------- */
 /* Runs the next part of the batch. Returns true if there are more: call it again. After each call, have the event loop
  * call node_disk_done(node, batch), in the same order. Thread: disk, or one other thread that takes its place */
-bool node_disk_run(struct node_disk_job *job);
+bool node_disk_run(struct node_disk_batch *batch);
 /* Processes the result of the next part of the batch. Returns true after the last part; the batch then belongs to the
  * node again. */
-bool node_disk_done(struct node *node, struct node_disk_job *job);
+bool node_disk_done(struct node *node, struct node_disk_batch *batch);
 /* Gives up a running batch because the simulated process dies. Only node_free may follow. */
-void node_disk_abandon(struct node *node, struct node_disk_job *job);
+void node_disk_abandon(struct node *node, struct node_disk_batch *batch);
 /* The parts of a disk batch (disk/disk.c). node_disk_next returns the part that the next node_disk_run will run. */
 enum node_disk_part { NODE_DISK_INSTALL, NODE_DISK_APPLY, NODE_DISK_WRITE, NODE_DISK_UPKEEP, NODE_DISK_PARTS };
-enum node_disk_part node_disk_next(const struct node_disk_job *job);
+enum node_disk_part node_disk_next(const struct node_disk_batch *batch);
 
 /* ---- the background threads ------------------------------------------------------------------ */
 /* A *worker* is a thread that runs one background task at a time. Separate workers keep a flush from waiting for a
- * check, which can take minutes. READ is the first of the NODE_READ_LANES read threads, which share one queue. They
+ * check, which can take minutes. READ is the first of the NODE_READ_WORKERS read threads, which share one queue. They
  * prefetch rows, and serve reads for other nodes. A task goes to the lowest free one. */
-enum { NODE_READ_LANES = 64 };
-enum node_background_lane {
+enum { NODE_READ_WORKERS = 64 };
+enum node_background_worker {
     NODE_BACKGROUND_CATCHUP,
     NODE_BACKGROUND_CHECK,
     NODE_BACKGROUND_COMPACTION,
     NODE_BACKGROUND_FLUSH,
     NODE_BACKGROUND_READ,
-    NODE_BACKGROUND_LANES = NODE_BACKGROUND_READ + NODE_READ_LANES
+    NODE_BACKGROUND_WORKERS = NODE_BACKGROUND_READ + NODE_READ_WORKERS
 };
-enum node_background_lane node_background_lane(const struct node_background_job *job);
+enum node_background_worker node_background_worker(const struct node_background_task *task);
 /* Runs the task. Thread: background, or any single one */
-void node_background_run(struct node_background_job *job);
+void node_background_run(struct node_background_task *task);
 /* Tells the node that a worker has run the task. The task belongs to the node again, and the node may submit the next
  * task during this call. */
-void node_background_done(struct node *node, struct node_background_job *job);
+void node_background_done(struct node *node, struct node_background_task *task);
 /* As node_disk_abandon, for a background task. */
-void node_background_abandon(struct node *node, struct node_background_job *job);
+void node_background_abandon(struct node *node, struct node_background_task *task);
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 /* Refuses new calls from now on. The next turn hands over all leaderships. Thread: any */

@@ -24,7 +24,7 @@ void node_options_init(struct node_options *options)
 {
     *options = (struct node_options)
     {
-        .buffer_bytes = 64 * CONFIG_MIB, .store_threads = STORE_THREADS, .read_threads_max = NODE_READ_LANES,
+        .buffer_bytes = 64 * CONFIG_MIB, .store_threads = STORE_THREADS, .read_threads_max = NODE_READ_WORKERS,
         .leave_delay_ms = 10000, .feature_level = wire_feature_level(),
         CONFIG_TABLE(CONFIG_INIT, CONFIG_SKIP, CONFIG_SKIP)
     };

@@ -40,7 +40,7 @@ static void limit_index_awaited_at_start(struct group *group, raft_index last)
 static void truncate_log(struct group *group, raft_index from)
 {
     assert(from > 0);
-    struct store_batch *batch = disk_batch(group->node);
+    struct store_batch *batch = disk_write_batch(group->node);
     FAILPOINT("log.truncate");
     store_truncate_suffix(batch, group->slot, from);
 
@@ -60,7 +60,7 @@ static void truncate_log(struct group *group, raft_index from)
 /* Adds a new log entry to the next disk batch and to the log tail. */
 static void append_entry(struct group *group, const struct raft_entry *entry)
 {
-    struct store_batch *batch = disk_batch(group->node);
+    struct store_batch *batch = disk_write_batch(group->node);
     struct blob *encoded_config = NULL;
     struct blob *payload = entry->payload;
 
@@ -127,7 +127,7 @@ static void add_writes(struct group *group, const struct raft_update *update)
     group->vote = update->vote;
     group->commit = update->commit;
     if (update->flags & RAFT_UPDATE_HARD_STATE) {
-        store_put_hard_state(disk_batch(node), group->slot,
+        store_put_hard_state(disk_write_batch(node), group->slot,
                              &(struct raftlog_state){update->term, update->vote, update->commit});
     }
 
@@ -500,7 +500,7 @@ void ready_run(struct node *node)
     bool is_out_of_time = false;
     for (struct list *item = list_first(&node->dirty); item != NULL && !node->is_failed;
          item = list_first(&node->dirty)) {
-        if (disk_job_is_full(node) || is_out_of_time)
+        if (disk_batch_is_full(node) || is_out_of_time)
             break;
 
         /* An update may call group_mark_dirty, which appends the group to node->dirty unless the group is already in a

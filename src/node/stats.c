@@ -164,9 +164,9 @@ static void copy_voters_and_learners(const struct group *group, const struct raf
         memcpy(view->voters, config->voters, sizeof(view->voters));
         memcpy(view->learners, config->learners, sizeof(view->learners));
     } else {
-        view->voters_count = group->place.count;
+        view->voters_count = group->replica_set.count;
         view->learners_count = 0;
-        memcpy(view->voters, group->place.ids, group->place.count * sizeof(*view->voters));
+        memcpy(view->voters, group->replica_set.ids, group->replica_set.count * sizeof(*view->voters));
     }
 }
 
@@ -221,7 +221,7 @@ static void update_view(struct group *group, struct node_slot *view)
     view->replaying = is_replaying(group) && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
 
-    view->wanted_count = group->place.count;
+    view->wanted_count = group->replica_set.count;
     view->install_bytes = view->install_rows = 0;
     if (status.installing)
         receiver_get_progress(group, &view->install_bytes, &view->install_rows);
@@ -291,8 +291,8 @@ void stats_publish(struct node *node)
 
     /* Other threads report the node as stalled when progress_ms grows old. That happens if the loop hangs, and no
      * longer gets here. To show a disk batch that hangs as well, the time stays at the start of the running batch. */
-    bool has_disk_job = node->disk->in_flight != NULL;
-    node->driver->views->progress_ms = has_disk_job ? node->disk->in_flight_since_ms : node->now_ms;
+    bool has_disk_batch = node->disk->in_flight != NULL;
+    node->driver->views->progress_ms = has_disk_batch ? node->disk->in_flight_since_ms : node->now_ms;
     mutex_unlock(&node->view_lock);
 }
 

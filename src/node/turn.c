@@ -211,7 +211,7 @@ uint64_t node_next_deadline_ms(const struct node *node)
 
     /* If a core has output left, the next turn is due at once. The exception is when the next disk batch is full,
      * because a turn then takes no output. */
-    if (!list_is_empty(&node->dirty) && !disk_job_is_full(node))
+    if (!list_is_empty(&node->dirty) && !disk_batch_is_full(node))
         return 0;
 
     /* Otherwise wait for the earliest of: the next tick, the time to send a commit index to followers, and the timeout

@@ -15,8 +15,8 @@
 #include "wire/members.h"
 
 struct certificate_key;
-struct node_disk_job;
-struct node_background_job;
+struct node_disk_batch;
+struct node_background_task;
 struct call_request;
 struct call_response;
 
@@ -41,7 +41,7 @@ struct node_world {
 
     /* Runs the batch with node_disk_run, on another thread or later, but not within this call. The next batch is
      * submitted when node_disk_done has been called for all parts of this batch (driver.h). Thread: loop */
-    void (*disk_submit)(void *arg, struct node_disk_job *job);
+    void (*disk_submit)(void *arg, struct node_disk_batch *batch);
 
     /* Sends packet, which is borrowed for the call. False: there is no link, or its buffer is full.
      * Thread: loop */
@@ -56,7 +56,7 @@ struct node_world {
 
     /* Runs the task with node_background_run, on another thread or later, but not within this call. At most one task of
      * each worker (driver.h) is submitted at a time. Thread: loop */
-    void (*background_submit)(void *arg, struct node_background_job *job);
+    void (*background_submit)(void *arg, struct node_background_task *task);
     /* Sleeps, to limit how fast a background task reads. Returns false if this world cannot sleep during a task, as in
      * a simulation. Thread: background */
     bool (*pause_us)(void *arg, uint64_t us);

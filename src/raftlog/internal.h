@@ -38,7 +38,7 @@ struct record {
 };
 
 /* Returns the file offset of `offset` in the segment of this generation. */
-static inline uint64_t place_of(uint32_t generation, uint64_t offset)
+static inline uint64_t file_offset_of(uint32_t generation, uint64_t offset)
 {
     return (uint64_t)generation << 32 | offset;
 }

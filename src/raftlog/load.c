@@ -32,7 +32,7 @@ static bool parse_at(const struct load *load, size_t at, struct record *ret)
     if (at >= load->bytes.len)
         return false;
     struct bytes rest = bytes_of(load->bytes.data + at, load->bytes.len - at);
-    return record_parse(rest, place_of(load->generation, at), load->secret, ret);
+    return record_parse(rest, file_offset_of(load->generation, at), load->secret, ret);
 }
 
 /* Returns the file offset up to which the log was synced when the write with this START record began. */
@@ -87,7 +87,7 @@ static bool apply_next_write(struct load *load, bool *ret_is_seal)
 
     end += record.size;
     raftlog_apply(load->log, bytes_of(load->bytes.data + load->at, end - load->at),
-                  place_of(load->generation, load->at));
+                  file_offset_of(load->generation, load->at));
     load->at = end;
     load->chain = record.crc;
     load->is_chain_unknown = false;
@@ -122,7 +122,7 @@ static size_t find_synced_offset(const struct load *load)
 static bool salvage(struct load *load, size_t to)
 {
     struct record record = {0};
-    load->log->damaged_to = place_of(load->generation, load->at);
+    load->log->damaged_to = file_offset_of(load->generation, load->at);
 
     /* The record before the next write may be destroyed, so that write's chain cannot be checked. */
     load->is_chain_unknown = true;
@@ -131,12 +131,12 @@ static bool salvage(struct load *load, size_t to)
         if (!parse_at(load, load->at, &record)) {
             /* Try the next offset at which a record can begin. */
             load->at += ALIGN;
-            load->log->damaged_to = place_of(load->generation, load->at);
+            load->log->damaged_to = file_offset_of(load->generation, load->at);
             continue;
         }
 
         raftlog_apply(load->log, bytes_of(load->bytes.data + load->at, record.size),
-                      place_of(load->generation, load->at));
+                      file_offset_of(load->generation, load->at));
         load->at += record.size;
         load->chain = record.crc;
         if (record.kind == RECORD_SEAL)
@@ -192,7 +192,7 @@ static enum err load_segment(struct raftlog *log, uint32_t position, struct buf 
 
     /* Count the log as durable only up to the start of this segment. Earlier segments were synced before this segment
      * began. But if the previous process was killed, the writes just read may be only in the page cache. */
-    log->durable = place_of(segment->generation, 0);
+    log->durable = file_offset_of(segment->generation, 0);
     return OK;
 }
 
@@ -331,7 +331,7 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
      * before all readable segments, so that the damage ends (damaged_to) where they begin. load_segment raises
      * damaged_to if it finds more damage. */
     if (has_damaged_header && log->segments_count > 0)
-        log->damaged_to = place_of(log->segments[0].generation, 0);
+        log->damaged_to = file_offset_of(log->segments[0].generation, 0);
 
     struct buf buf = BUF_INIT; /* reused for all segments, because fresh memory is slow to fill */
     for (uint32_t i = 0; err == OK && i < log->segments_count; i++)

@@ -375,7 +375,7 @@ static enum err seal_last_segment(struct raftlog *log, struct why *why)
     struct raftlog_batch batch = {0};
     record_put_seal(&batch);
     record_put_end(&batch);
-    (void)record_finish(&batch, place_of(last->generation, log->end), last->secret, log->durable, log->chain);
+    (void)record_finish(&batch, file_offset_of(last->generation, log->end), last->secret, log->durable, log->chain);
     enum err err = log->files->ops->write(last->file, buf_bytes(&batch.records), log->end, /* sync */ true, why);
     raftlog_batch_done(&batch);
     return err;
@@ -438,9 +438,10 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
     if (err == OK) {
         uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
-        log->durable = place_of(generation, 0); /* the seal has synced everything before this segment */
-        log->chain = record_finish(&log->first_write, place_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable,
-                                   /* chain */ 0);
+        log->durable = file_offset_of(generation, 0); /* the seal has synced everything before this segment */
+        log->chain =
+            record_finish(&log->first_write, file_offset_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable,
+                          /* chain */ 0);
         record_put_segment_header(&file_start, generation, secret, log->owner);
         buf_append_bytes(&file_start, buf_bytes(&log->first_write.records));
         err = log->files->ops->write(log->spare.file, buf_bytes(&file_start), /* offset */ 0, /* sync */ false, why);
@@ -595,7 +596,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
         return err;
 
     struct segment *last = last_segment(log);
-    uint64_t file_offset = place_of(last->generation, log->end);
+    uint64_t file_offset = file_offset_of(last->generation, log->end);
     if (sync && bytes == 0 && file_offset == log->durable)
         return OK; /* there is nothing to write, and nothing to sync */
 
@@ -1219,8 +1220,8 @@ void raftlog_get_file_offsets(struct raftlog *log, struct raftlog_file_offsets *
 
     /* After a seal, the next write goes to the next generation. */
     *ret = (struct raftlog_file_offsets){.synced = log->durable,
-                                         .end = log->is_sealed ? place_of(generation + 1, 0)
-                                                               : place_of(generation, log->end),
+                                         .end = log->is_sealed ? file_offset_of(generation + 1, 0)
+                                                               : file_offset_of(generation, log->end),
                                          .damaged_to = log->damaged_to};
     mutex_unlock(&log->write_lock);
 }

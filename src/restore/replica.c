@@ -200,7 +200,7 @@ static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows
 
 /* Copies all rows of a slot to the sink, in the chunks that a full install sends between nodes. Sets *ret_end to the
  * digest and the counts that msg_sink_finish needs. */
-static enum err copy_chunks(struct msg_source *reader, struct msg_sink *sink, struct chunk_end *ret_end,
+static enum err copy_chunks(struct msg_install_sender *reader, struct msg_sink *sink, struct chunk_end *ret_end,
                             struct why *why)
 {
     struct buf next_cursor = BUF_INIT; /* the position after the chunk that was just read */
@@ -211,8 +211,8 @@ static enum err copy_chunks(struct msg_source *reader, struct msg_sink *sink, st
     /* The sink says where to continue: info.cursor is the position after the last row that it has stored. */
     for (bool is_last = false; err == OK && !is_last;) {
         struct chunk_out chunk = {0};
-        err = msg_source_next(reader, info.cursor, /* max_rows: default */ 0, /* max_bytes: default */ 0, &chunk,
-                              &next_cursor, &is_last, why);
+        err = msg_install_sender_next(reader, info.cursor, /* max_rows: default */ 0, /* max_bytes: default */ 0,
+                                      &chunk, &next_cursor, &is_last, why);
         const struct chunk_rows rows = {.number = info.next_number,
                                         .cursor = buf_bytes(&next_cursor),
                                         .count = chunk.head.rows.count,
@@ -225,7 +225,7 @@ static enum err copy_chunks(struct msg_source *reader, struct msg_sink *sink, st
 
     buf_done(&next_cursor);
     ret_end->number = info.next_number; /* chunks are numbered from 0, so this is their count */
-    return err == OK ? msg_source_end(reader, info.cursor, ret_end, why) : err;
+    return err == OK ? msg_install_sender_end(reader, info.cursor, ret_end, why) : err;
 }
 
 /* Copies the replica's rows into the scratch store, where the log can then be applied to them. It uses the code of a
@@ -240,15 +240,15 @@ static enum err copy_rows(const struct replica *replica, struct msg *from, struc
                                              .target = replica->applied,
                                              .marker = bytes_of_string("restore")};
     struct store_batch *batch = store_batch_new(scratch);
-    struct msg_source *reader = NULL;
+    struct msg_install_sender *reader = NULL;
     struct msg_sink *sink = NULL;
     struct chunk_end end = {0};
 
     /* msg_sink_begin and msg_sink_finish only put their changes into `batch`, so a store_write follows each of them.
      * copy_chunks writes the rows itself. */
-    enum err err = msg_source_open(from, replica->slot, &reader, why);
+    enum err err = msg_install_sender_open(from, replica->slot, &reader, why);
     if (err == OK)
-        err = msg_source_start(reader, MSG_INSTALL_FULL, /* base */ 0, why);
+        err = msg_install_sender_start(reader, MSG_INSTALL_FULL, /* base */ 0, why);
     if (err == OK)
         err = msg_sink_begin(to, &options, batch, &sink, why);
     if (err == OK)
@@ -262,7 +262,7 @@ static enum err copy_rows(const struct replica *replica, struct msg *from, struc
         err = store_write(scratch, batch, /* sync */ false, why);
 
     msg_sink_free(sink);
-    msg_source_close(reader);
+    msg_install_sender_close(reader);
     store_batch_free(batch);
     return err;
 }

@@ -15,7 +15,7 @@
 void members_done(struct members *members)
 {
     free(members->rows);
-    free(members->places);
+    free(members->replica_sets);
     members_operation_clear(&members->operation);
     *members = (struct members){0};
 }
@@ -33,11 +33,11 @@ void members_copy(const struct members *from, struct members *ret)
 
     /* Each array gets one spare element, so that no allocation has the size 0. */
     ret->rows = alloc_array(from->rows_count + 1, sizeof(*ret->rows));
-    ret->places = alloc_array(from->places_count + 1, sizeof(*ret->places));
+    ret->replica_sets = alloc_array(from->replica_sets_count + 1, sizeof(*ret->replica_sets));
     for (uint32_t i = 0; i < from->rows_count; i++)
         ret->rows[i] = from->rows[i];
-    for (uint32_t i = 0; i < from->places_count; i++)
-        ret->places[i] = from->places[i];
+    for (uint32_t i = 0; i < from->replica_sets_count; i++)
+        ret->replica_sets[i] = from->replica_sets[i];
 
     /* Of the operations, only the latest has arrays to copy. The earlier ones are kept without rows and moves. */
     const struct members_operation *operation = &from->operation;
@@ -106,9 +106,9 @@ bool members_is_live(const struct members_row *row)
 }
 
 /* Whether the node is in the replica set. */
-bool members_has(const struct members_place *place, node_id id)
+bool members_has(const struct members_replica_set *replica_set, node_id id)
 {
-    return wire_ids_have(place->ids, place->count, id);
+    return wire_ids_have(replica_set->ids, replica_set->count, id);
 }
 
 /* ---- fields ---------------------------------------------------------------------------------- */
@@ -137,11 +137,11 @@ static void row_fields(struct codec *codec, struct members_row *row)
     codec_check(codec, row->name[0] == 0 || name_is_valid(bytes_of_string(row->name)));
 }
 
-static void replica_set_fields(struct codec *codec, struct members_place *place)
+static void replica_set_fields(struct codec *codec, struct members_replica_set *replica_set)
 {
-    codec_u8(codec, &place->count, RAFT_MEMBERS_MAX);
-    for (uint8_t i = 0; i < place->count; i++)
-        codec_u64(codec, &place->ids[i], WIRE_NODE_ID_MAX);
+    codec_u8(codec, &replica_set->count, RAFT_MEMBERS_MAX);
+    for (uint8_t i = 0; i < replica_set->count; i++)
+        codec_u64(codec, &replica_set->ids[i], WIRE_NODE_ID_MAX);
 }
 
 /* Writes or reads the state that a member had before an operation. */
@@ -185,7 +185,7 @@ static void members_fields(struct codec *codec, struct members *members)
     codec_u8(codec, &members->replica_count, RAFT_MEMBERS_MAX);
     codec_u32(codec, &members->feature_level, UINT32_MAX);
     CODEC_ARRAY(codec, members->rows, members->rows_count, MEMBERS_ROWS_MAX, row_fields);
-    CODEC_ARRAY(codec, members->places, members->places_count, SLOTS_MAX, replica_set_fields);
+    CODEC_ARRAY(codec, members->replica_sets, members->replica_sets_count, SLOTS_MAX, replica_set_fields);
 
     operation_fields(codec, &members->operation);
     codec_u32(codec, &members->earlier_count, MEMBERS_EARLIER_MAX);
@@ -211,16 +211,16 @@ static bool are_rows_valid(const struct members *members)
 }
 
 /* Whether a replica set has at least one node, and only known nodes, in ascending order. */
-static bool is_place_valid(const struct members *members, const struct members_place *place)
+static bool is_replica_set_valid(const struct members *members, const struct members_replica_set *replica_set)
 {
     node_id previous = 0;
-    for (uint8_t i = 0; i < place->count; i++) {
-        node_id id = place->ids[i];
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        node_id id = replica_set->ids[i];
         if (id <= previous || members_find(members, id) == NULL)
             return false;
         previous = id;
     }
-    return place->count > 0;
+    return replica_set->count > 0;
 }
 
 /* Whether the rows and the moves of an operation are in ascending order, and name only known nodes and slots. */
@@ -238,7 +238,7 @@ static bool is_operation_valid(const struct members *members, const struct membe
         const struct members_moved *moved = &operation->moves[i];
         if (i > 0 && moved->slot <= operation->moves[i - 1].slot)
             return false;
-        if (moved->slot >= members->places_count || !is_place_valid(members, &moved->from))
+        if (moved->slot >= members->replica_sets_count || !is_replica_set_valid(members, &moved->from))
             return false;
     }
     return true;
@@ -251,8 +251,8 @@ static bool is_table_valid(const struct members *members)
     if (members->replica_count == 0 || !are_rows_valid(members) || !is_operation_valid(members, &members->operation))
         return false;
 
-    for (uint32_t i = 0; i < members->places_count; i++)
-        if (!is_place_valid(members, &members->places[i]))
+    for (uint32_t i = 0; i < members->replica_sets_count; i++)
+        if (!is_replica_set_valid(members, &members->replica_sets[i]))
             return false;
 
     /* An earlier operation can no longer be cancelled, so it must have no rows or moves to restore. */
@@ -266,7 +266,7 @@ static bool is_table_valid(const struct members *members)
 
 void members_encode(struct buf *buf, const struct members *members)
 {
-    assert(members->rows_count <= MEMBERS_ROWS_MAX && members->places_count <= SLOTS_MAX);
+    assert(members->rows_count <= MEMBERS_ROWS_MAX && members->replica_sets_count <= SLOTS_MAX);
     buf_put_u8(buf, MEMBERS_VERSION);
     struct codec codec = codec_writer(buf);
     members_fields(&codec, (struct members *)members);

@@ -41,7 +41,7 @@ struct members_row {
 };
 
 /* The *replica set* of a slot: the nodes that should be its voters, in ascending order. */
-struct members_place {
+struct members_replica_set {
     uint8_t count;
     node_id ids[RAFT_MEMBERS_MAX];
 };
@@ -69,7 +69,7 @@ struct members_operation {
     uint32_t rows_count;
     struct members_moved {
         uint32_t slot;
-        struct members_place from;
+        struct members_replica_set from;
     } *moves; /* owned, ascending by slot: previous placements of the moved slots */
     uint32_t moves_count;
 };
@@ -81,8 +81,8 @@ struct members {
     uint32_t feature_level;
     struct members_row *rows; /* owned, ascending by id */
     uint32_t rows_count;
-    struct members_place *places; /* owned, by slot */
-    uint32_t places_count;
+    struct members_replica_set *replica_sets; /* owned, by slot */
+    uint32_t replica_sets_count;
     struct members_operation operation;
     /* The operations before `operation`, oldest first. Their `rows` and `moves` are empty. */
     struct members_operation earlier[MEMBERS_EARLIER_MAX];
@@ -102,7 +102,7 @@ struct members_row *members_insert(struct members *members, node_id id);
 bool members_may_move(const struct members *table);
 bool members_is_live(const struct members_row *row);               /* not NULL and not removed */
 void members_operation_clear(struct members_operation *operation); /* sets it to MEMBERS_OPERATION_NONE */
-bool members_has(const struct members_place *place, node_id id);
+bool members_has(const struct members_replica_set *replica_set, node_id id);
 
 /* Appends the encoded table to buf. Asserts the limits above. */
 void members_encode(struct buf *buf, const struct members *members);

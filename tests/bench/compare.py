@@ -566,7 +566,7 @@ ratios.
 ABOUT_ORIGINS = """\
 ## How the benchmarks ran
 
-Each machine is listed with Lethe's option [`storage.disk_jobs`](reference/options.md), which chooses the thread for
+Each machine is listed with Lethe's option [`storage.disk_batches`](reference/options.md), which chooses the thread for
 small disk writes. With `loop`, the default for up to four cores, that is the thread of the node's event loop.
 """
 HOW_TO_REPEAT = """\

@@ -437,7 +437,7 @@ message. The number of messages is tested on one node, and the rest on three. Th
 one machine, so compare the rows with each other, and expect other rates on your machines.
 """
 SETTINGS_TEXT = """\
-The option [`storage.disk_jobs`](reference/options.md) chooses which thread does small disk writes. With `loop`, the
+The option [`storage.disk_batches`](reference/options.md) chooses which thread does small disk writes. With `loop`, the
 default for up to four cores, that is the thread of the node's event loop.
 
 `make bench-growth` repeats all tests, and writes this page.

@@ -13,7 +13,9 @@ from tests import lib
 
 os.environ["LETHE_CORE_FILES"] = "1"  # otherwise only root can use perf, and read /proc/PID/io
 # What `auto` chooses without a limit on CPU time. The tests would use both ways.
-DISK_JOBS = os.environ.setdefault("LETHE_STORAGE_DISK_JOBS", "loop" if len(os.sched_getaffinity(0)) <= 4 else "thread")
+DISK_BATCHES = os.environ.setdefault(
+    "LETHE_STORAGE_DISK_BATCHES", "loop" if len(os.sched_getaffinity(0)) <= 4 else "thread"
+)
 
 
 class Nodes(lib.TemporaryCluster):
@@ -182,5 +184,5 @@ def machine():
         memory = int(file.readline().split()[1]) // 1024
     return (
         f"{os.cpu_count()} cores ({cpu}), {memory} MiB, Linux {platform.release()}, data in {tempfile.gettempdir()},"
-        f" `storage.disk_jobs={DISK_JOBS}`"
+        f" `storage.disk_batches={DISK_BATCHES}`"
     )

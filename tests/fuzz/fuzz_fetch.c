@@ -23,13 +23,13 @@ static struct rig *filled(void)
     return &pair.leader;
 }
 
-static void take_over(struct bytes cursor, const struct msg_source *source, struct buf *ret)
+static void take_over(struct bytes cursor, const struct msg_install_sender *sender, struct buf *ret)
 {
     static struct install_cursor at;
     buf_append_bytes(ret, cursor);
-    if (cursor_decode(cursor, &at, NULL) == OK && at.kind == source->kind) {
-        at.base = source->base;
-        at.target = source->applied.index;
+    if (cursor_decode(cursor, &at, NULL) == OK && at.kind == sender->kind) {
+        at.base = sender->base;
+        at.target = sender->applied.index;
         cursor_encode(&at, ret);
     }
 }
@@ -53,17 +53,17 @@ static void check_rows(const struct buf *frame, uint32_t slot, uint32_t max_rows
 }
 
 /* Returns whether there are more chunks. Only the first cursor comes from the input. */
-static bool fetch(struct msg_source *source, struct buf *cursor, uint32_t max_rows, bool is_first)
+static bool fetch(struct msg_install_sender *sender, struct buf *cursor, uint32_t max_rows, bool is_first)
 {
     struct chunk_out chunk;
     struct buf frame = BUF_INIT, next = BUF_INIT;
     struct why why = {.err = OK};
     bool done = false;
-    chunk_out_init(&chunk, source->slot, 7, 1, 0);
-    enum err err = msg_source_next(source, buf_bytes(cursor), max_rows, 0, &chunk, &next, &done, &why);
+    chunk_out_init(&chunk, sender->slot, 7, 1, 0);
+    enum err err = msg_install_sender_next(sender, buf_bytes(cursor), max_rows, 0, &chunk, &next, &done, &why);
     if (err == OK) {
         chunk_out_end(&chunk, buf_bytes(&next), &frame);
-        check_rows(&frame, source->slot, max_rows);
+        check_rows(&frame, sender->slot, max_rows);
         buf_clear(cursor);
         buf_append_bytes(cursor, buf_bytes(&next));
     } else {
@@ -77,20 +77,20 @@ static bool fetch(struct msg_source *source, struct buf *cursor, uint32_t max_ro
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct msg_source *source;
+    struct msg_install_sender *sender;
     struct buf cursor = BUF_INIT;
     if (size == 0)
         return 0;
     struct rig *rig = filled();
     bool is_delta = data[0] / 2 % 2 == 0;
-    ck_assert_ok(msg_source_open(rig->msg, data[0] % 2, &source, why));
-    uint64_t base = is_delta ? source->first_base : 0;
-    ck_assert_ok(msg_source_start(source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL, base, why));
-    take_over(bytes_of(data + 1, size - 1), source, &cursor);
+    ck_assert_ok(msg_install_sender_open(rig->msg, data[0] % 2, &sender, why));
+    uint64_t base = is_delta ? sender->first_base : 0;
+    ck_assert_ok(msg_install_sender_start(sender, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL, base, why));
+    take_over(bytes_of(data + 1, size - 1), sender, &cursor);
     uint32_t chunks = 0, max_rows = 1 + data[0] / 4;
-    while (fetch(source, &cursor, max_rows, chunks == 0))
+    while (fetch(sender, &cursor, max_rows, chunks == 0))
         ck_assert_uint_lt(++chunks, CHUNKS_MAX);
-    msg_source_close(source);
+    msg_install_sender_close(sender);
     buf_done(&cursor);
     return 0;
 }

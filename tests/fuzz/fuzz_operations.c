@@ -367,12 +367,12 @@ static void do_away(struct run *run)
 /* The delete records are gone, so the sender refuses a delta. */
 static void refuse_delta(struct run *run, uint32_t slot, uint64_t base)
 {
-    struct msg_source *source;
+    struct msg_install_sender *sender;
     struct why told = {0};
     rig_flush(&run->pair.leader);
-    ck_assert_int_eq(msg_source_open(run->pair.leader.msg, slot, &source, &told), OK);
-    ck_assert_int_eq(msg_source_start(source, MSG_INSTALL_DELTA, base, &told), ERR_CONFLICT);
-    msg_source_close(source);
+    ck_assert_int_eq(msg_install_sender_open(run->pair.leader.msg, slot, &sender, &told), OK);
+    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, base, &told), ERR_CONFLICT);
+    msg_install_sender_close(sender);
 }
 
 static void begin(struct run *run, uint32_t slot, bool full, uint8_t back, uint32_t max_rows)

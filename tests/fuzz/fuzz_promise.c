@@ -11,7 +11,7 @@
 #include "store/internal.h"
 #include "memdisk.h"
 
-enum { HEAD_BYTES = 4096, PLACE_BYTES = 1024, HEAD_USED = 24, RECORD_USED = 16 + PAGE_SLOTS * 32 };
+enum { HEAD_BYTES = 4096, COPY_BYTES = 1024, HEAD_USED = 24, RECORD_USED = 16 + PAGE_SLOTS * 32 };
 
 static void demand(bool holds)
 {
@@ -50,7 +50,7 @@ static void seal(struct buf *file)
         return;
     put_crc(file->data + HEAD_USED, crc32c(bytes_of(file->data, HEAD_USED)));
     uint32_t bound = crc32c(bytes_of(file->data + 16, 8));
-    for (size_t at = HEAD_BYTES; at + PLACE_BYTES <= file->len; at += PLACE_BYTES)
+    for (size_t at = HEAD_BYTES; at + COPY_BYTES <= file->len; at += COPY_BYTES)
         put_crc(file->data + at + RECORD_USED, crc32c_more(bound, bytes_of(file->data + at, RECORD_USED)));
 }
 

@@ -381,10 +381,10 @@ static void put_placement(struct rng *rng, struct buf *buf)
     struct members from, to;
     gen_members(rng, &from);
     members_copy(&from, &to);
-    for (uint32_t i = 0; i < to.places_count; i += 2)
-        to.places[i].count = 1;
+    for (uint32_t i = 0; i < to.replica_sets_count; i += 2)
+        to.replica_sets[i].count = 1;
     struct blob *blob = placement_encode(
-        &from, &to, &(struct placement_progress){.slots = to.places_count, .settled = 1, .moves_settled = 1});
+        &from, &to, &(struct placement_progress){.slots = to.replica_sets_count, .settled = 1, .moves_settled = 1});
     buf_append_bytes(buf, blob_bytes(blob));
     blob_unref(blob);
     members_done(&from);

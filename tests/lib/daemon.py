@@ -65,8 +65,8 @@ class Node:
         self.trust = None  # an ssl.SSLContext for https, or None for http
         self.token = None
         self.network = contextlib.nullcontext()  # network of the node and its clients: a netns.Namespace
-        # Each cluster tests both ways of running disk jobs, however many processors the machine has.
-        self.disk_jobs = "loop" if node_id % 2 else "thread"
+        # Each cluster tests both ways of running disk batches, however many processors the machine has.
+        self.disk_batches = "loop" if node_id % 2 else "thread"
         # Set it to another build to use that from the next start on.
         self.program = os.environ.get(f"LETHED_{self.id}", LETHED)
         os.makedirs(directory, exist_ok=True)
@@ -91,7 +91,7 @@ class Node:
         assert not self.is_running()
         self.boot += 1
         self.is_paused = False
-        program, environment = self.program, {"LETHE_STORAGE_DISK_JOBS": self.disk_jobs, **os.environ}
+        program, environment = self.program, {"LETHE_STORAGE_DISK_BATCHES": self.disk_batches, **os.environ}
         if fail is not None:
             failpoints()
             program, environment = FAILPOINTS, dict(environment, LETHE_FAIL=fail)
@@ -242,7 +242,7 @@ class Daemon(Node):
         super().__init__(tempfile.mkdtemp(prefix="lethe-daemon-"))
         self.arguments = ["--data-dir", self.data_dir, "--http-listen", self.address, *flags]
         self.trust = authority and ssl.create_default_context(cafile=authority)
-        self.disk_jobs = "thread"  # a cluster of one node has the other way
+        self.disk_batches = "thread"  # a cluster of one node has the other way
         self.wrapper, self.probe, self.timeout = wrapper, probe, timeout
 
     def __enter__(self):

@@ -324,11 +324,11 @@ static void forge(struct machine *machine, const struct command *command, struct
     uint64_t offset = memdisk_log_end(machine->disk) + START_BYTES + ENTRY_BYTES + (uint64_t)(found - bytes.data);
     store_get_log_files(machine->store, &oldest, &generation);
     for (size_t at = -offset % 8, i = 0;; i++) { /* the second write says that the first is synced */
-        uint64_t place = place_of(generation + (uint32_t)i / 2, offset + at);
+        uint64_t file_offset = file_offset_of(generation + (uint32_t)i / 2, offset + at);
         raftlog_batch_clear(&batch);
         raftlog_put_reset(&batch, 0, 1 << 30, 1000);
         record_put_end(&batch);
-        (void)record_finish(&batch, place, 0, place, 0);
+        (void)record_finish(&batch, file_offset, 0, file_offset, 0);
         if (at + batch.records.len > payload->len)
             break;
         memcpy(payload->data + at, batch.records.data, batch.records.len);

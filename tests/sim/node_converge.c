@@ -101,7 +101,7 @@ static void heal_machines(struct world *world, const bool in[WORLD_NODES_MAX + 1
         machine->slow_ms = machine->read_ms = 0; /* the cache stays too small */
         machine->are_reads_stalled = false;
         memset(machine->read_due_us, 0, sizeof(machine->read_due_us));
-        machine->job_due_us = world->now_us;
+        machine->batch_due_us = world->now_us;
         machine->rate_percent = 100;
         memdisk_fail_write(machine->disk, 0, MEMDISK_ABSENT);
         memdisk_fail_sync(machine->disk, 0, MEMDISK_ABSENT);

@@ -211,8 +211,8 @@ static enum step expect_floor(struct world *world, struct machine *machine, cons
 static uint64_t count_read_jobs(const struct machine *machine)
 {
     uint64_t count = 0;
-    for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++)
-        count += machine->background[lane] != NULL;
+    for (unsigned worker = NODE_BACKGROUND_READ; worker < NODE_BACKGROUND_WORKERS; worker++)
+        count += machine->background[worker] != NULL;
     return count;
 }
 

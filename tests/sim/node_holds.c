@@ -87,7 +87,7 @@ bool witness_refuses_for_hold(struct witness *witness, slot_id slot, uint64_t in
     return true;
 }
 
-/* The job has counted in its last sweep, and a hold may have been lifted since. So it can have counted more than is left. */
+/* The job has counted in its last scan, and a hold may have been lifted since. So it can have counted more than is left. */
 void witness_check_held_job(struct witness *witness, slot_id slot, const struct witness_job *job, uint64_t counted)
 {
     const struct witness_slot *at = &witness->slots[slot];

@@ -66,12 +66,12 @@ bool world_awaits_member(struct world *world, slot_id slot)
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
     struct raft_status status;
     node_id leader = world_leader(world, slot);
-    if (table == NULL || slot >= table->places_count || leader == 0)
+    if (table == NULL || slot >= table->replica_sets_count || leader == 0)
         return false;
     node_group_status(world->machines[leader].node, slot, &status);
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        bool is_wanted = members_has(&table->places[slot], row->id);
+        bool is_wanted = members_has(&table->replica_sets[slot], row->id);
         if (is_wanted && !has_id(status.config.voters, status.config.voters_count, row->id) &&
             world_has_lost_disk(world, row->id))
             return true;
@@ -87,10 +87,10 @@ void check_replica_count(struct world *world, const struct members *table)
         const struct members_row *row = &table->rows[i];
         holders += row->state == MEMBERS_ACTIVE || row->state == MEMBERS_DRAINING;
     }
-    for (slot_id slot = 0; slot < table->places_count; slot++)
-        if (table->places[slot].count != MIN(holders, table->replica_count))
+    for (slot_id slot = 0; slot < table->replica_sets_count; slot++)
+        if (table->replica_sets[slot].count != MIN(holders, table->replica_count))
             world_fail(world, "I75: slot %u has %u of %u replicas, and %u nodes can hold one", slot,
-                       table->places[slot].count, table->replica_count, holders);
+                       table->replica_sets[slot].count, table->replica_count, holders);
     world->sim->replicas = MIN(holders, table->replica_count);
     if (before != 0 && before != world->sim->replicas && table->operation.replica_count != 0) {
         tally_add(&world->sim->events,
@@ -104,11 +104,11 @@ void check_replica_count(struct world *world, const struct members *table)
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader)
 {
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
-    if (table == NULL || (table->revision == 0 && world->sim->spares == 0) || slot >= table->places_count)
+    if (table == NULL || (table->revision == 0 && world->sim->spares == 0) || slot >= table->replica_sets_count)
         return true;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        bool has_majority = table->places[slot].count > 2; /* without the lost node; its replacement needs that */
+        bool has_majority = table->replica_sets[slot].count > 2; /* without the lost node; its replacement needs that */
         if (members_is_live(row) && world_has_lost_disk(world, row->id) &&
             !(has_majority && world_heals_itself(world, table, row)))
             return true;
@@ -117,10 +117,10 @@ bool world_is_settled(struct world *world, slot_id slot, const struct raft_statu
         if (table->rows[i].state == MEMBERS_LEAVING ||
             (members_is_live(&table->rows[i]) && world->machines[table->rows[i].id].is_away))
             return false;
-    const struct members_place *place = &table->places[slot];
+    const struct members_replica_set *replica_set = &table->replica_sets[slot];
     const struct raft_config *config = &leader->config;
-    return !leader->config_pending && config->voters_old_count == 0 && config->voters_count == place->count &&
-           memcmp(config->voters, place->ids, place->count * sizeof(place->ids[0])) == 0;
+    return !leader->config_pending && config->voters_old_count == 0 && config->voters_count == replica_set->count &&
+           memcmp(config->voters, replica_set->ids, replica_set->count * sizeof(replica_set->ids[0])) == 0;
 }
 
 /* Whether all members that the node knows have left. It then receives no table until its
@@ -288,11 +288,12 @@ bool world_may_lose_disk(struct world *world, node_id id)
         for (uint8_t i = 0; i < config->voters_old_count; i++)
             sound_old += config->voters_old[i] != id && !world_has_lost_disk(world, config->voters_old[i]);
         const struct members *table = world_table(world); /* including planned replicas */
-        const struct members_place *place = slot < table->places_count ? &table->places[slot] : NULL;
+        const struct members_replica_set *replica_set =
+            slot < table->replica_sets_count ? &table->replica_sets[slot] : NULL;
         uint32_t sound_next = 0;
-        for (uint8_t i = 0; place != NULL && i < place->count; i++)
-            sound_next += place->ids[i] != id && !world_has_lost_disk(world, place->ids[i]);
-        if (place == NULL || sound_next <= place->count / 2u)
+        for (uint8_t i = 0; replica_set != NULL && i < replica_set->count; i++)
+            sound_next += replica_set->ids[i] != id && !world_has_lost_disk(world, replica_set->ids[i]);
+        if (replica_set == NULL || sound_next <= replica_set->count / 2u)
             return false;
         if (status.config_pending || sound <= config->voters_count / 2u ||
             (config->voters_old_count > 0 && sound_old <= config->voters_old_count / 2u))

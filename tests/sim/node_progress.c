@@ -228,11 +228,11 @@ static bool has_moved_away(struct machine *machine, slot_id slot)
     struct world *world = machine->world;
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
     node_id leader = world_leader(world, slot);
-    if (table == NULL || table->revision == 0 || slot >= table->places_count || leader == 0)
+    if (table == NULL || table->revision == 0 || slot >= table->replica_sets_count || leader == 0)
         return false;
     struct raft_status status;
     node_group_status(world->machines[leader].node, slot, &status);
-    return !members_has(&table->places[slot], machine->id) && !world_is_in_slot(&status.config, machine->id);
+    return !members_has(&table->replica_sets[slot], machine->id) && !world_is_in_slot(&status.config, machine->id);
 }
 
 static bool has_late_removal(struct machine *machine, slot_id slot)

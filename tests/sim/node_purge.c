@@ -125,13 +125,13 @@ static bool is_disguised(const struct search *search, struct bytes file, size_t 
 {
     uint64_t secret = 0;
     bool is_damaged, ret = false;
-    uint64_t place = place_of(record_get_generation(file.data, &secret, &is_damaged), at);
+    uint64_t file_offset = file_offset_of(record_get_generation(file.data, &secret, &is_damaged), at);
     struct record record;
     struct buf copy = BUF_INIT;
     buf_append(&copy, file.data + at, file.len - at);
     for (unsigned bit = 0; bit < 8 * (RECORD_HEAD_BYTES + 8) && !ret; bit++) {
         copy.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        ret = !is_purged_entry(search, copy.data) && record_parse(buf_bytes(&copy), place, secret, &record);
+        ret = !is_purged_entry(search, copy.data) && record_parse(buf_bytes(&copy), file_offset, secret, &record);
         copy.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
     }
     buf_done(&copy);

@@ -27,9 +27,9 @@ static bool is_at(struct machine *machine, enum fill_step step)
     }
     switch (step) {
     case AT_WRITE:
-        return machine->job != NULL && node_disk_next(machine->job) == NODE_DISK_WRITE;
+        return machine->batch != NULL && node_disk_next(machine->batch) == NODE_DISK_WRITE;
     case AT_APPLY:
-        return machine->job != NULL && node_disk_next(machine->job) == NODE_DISK_APPLY;
+        return machine->batch != NULL && node_disk_next(machine->batch) == NODE_DISK_APPLY;
     case AT_FLUSH:
         return machine->background[NODE_BACKGROUND_FLUSH] != NULL;
     case AT_INSTALL:

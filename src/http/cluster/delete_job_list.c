@@ -18,7 +18,7 @@
 enum { ROUNDS_MAX = 200, EXAMINED_MAX = 1000 };
 
 struct job_candidate {
-    struct msg_job_place sort_key;
+    struct msg_job_sort_key sort_key;
     struct bytes id; /* in the arena */
 };
 
@@ -36,7 +36,7 @@ struct delete_job_listing {
     struct job_candidate candidates[2 * MSG_JOBS_PAGE_MAX];
     uint32_t candidates_count;
     bool has_horizon; /* false: they are complete to the end of the list */
-    struct msg_job_place horizon;
+    struct msg_job_sort_key horizon;
     struct bytes ids[MSG_JOBS_PAGE_MAX];
 };
 
@@ -77,9 +77,9 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
 }
 
 /* Notes that candidates below this sort key may be missing from this round. The horizon is the highest such key. */
-static void raise_horizon(struct delete_job_listing *listing, struct msg_job_place sort_key)
+static void raise_horizon(struct delete_job_listing *listing, struct msg_job_sort_key sort_key)
 {
-    if (!listing->has_horizon || msg_job_place_is_below(listing->horizon, sort_key))
+    if (!listing->has_horizon || msg_job_sort_key_is_below(listing->horizon, sort_key))
         listing->horizon = sort_key;
     listing->has_horizon = true;
 }
@@ -88,8 +88,8 @@ static void raise_horizon(struct delete_job_listing *listing, struct msg_job_pla
 static int compare_highest_first(const void *a, const void *b)
 {
     const struct job_candidate *one = a, *other = b;
-    return msg_job_place_is_below(one->sort_key, other->sort_key) -
-           msg_job_place_is_below(other->sort_key, one->sort_key);
+    return msg_job_sort_key_is_below(one->sort_key, other->sort_key) -
+           msg_job_sort_key_is_below(other->sort_key, one->sort_key);
 }
 
 /* Merges the jobs that one slot has offered in step 1 into listing->candidates. The candidates stay sorted, highest
@@ -100,7 +100,7 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
     /* Several slots can offer the same job. Add only those that are new. */
     uint32_t old_count = listing->candidates_count;
     for (uint32_t i = 0; i < MIN(page->count, (uint32_t)MSG_JOBS_PAGE_MAX); i++) {
-        struct job_candidate candidate = {.sort_key = msg_job_place_of(listing->jobs_index, &page->items[i])};
+        struct job_candidate candidate = {.sort_key = msg_job_sort_key_of(listing->jobs_index, &page->items[i])};
         if (bsearch(&candidate, listing->candidates, old_count, sizeof(candidate), compare_highest_first) != NULL)
             continue;
         candidate.id = arena_copy(&req->arena, page->items[i].job);
@@ -124,7 +124,7 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
 
     /* Drop the candidates below the horizon. A later round finds them again. */
     while (listing->candidates_count > 0 &&
-           msg_job_place_is_below(listing->candidates[listing->candidates_count - 1].sort_key, listing->horizon))
+           msg_job_sort_key_is_below(listing->candidates[listing->candidates_count - 1].sort_key, listing->horizon))
         listing->candidates_count--;
 }
 

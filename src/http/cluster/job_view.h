@@ -44,7 +44,7 @@ struct job_list {
     /* Only delete jobs come in pages. The others are few, and all are on the first page. */
     uint32_t limit;
     /* The jobs still to be listed sort below this key. It falls as the page fills, and then becomes the cursor. */
-    struct msg_job_place resume_below;
+    struct msg_job_sort_key resume_below;
     bool has_more;
     uint64_t scope; /* identifies this list in its cursors, so that a cursor of another list is refused */
 };

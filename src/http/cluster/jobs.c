@@ -218,7 +218,7 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
 
     /* The jobs are listed newest first, and a page has those that sort below list->resume_below. The first page begins
      * at the top; a cursor replaces this value. */
-    list->resume_below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
+    list->resume_below = (struct msg_job_sort_key){UINT64_MAX, UINT64_MAX};
 
     /* The first providers_count entries of the table `providers` will be asked. By default that is only the first
      * entry, the delete jobs, which every caller may list. */
@@ -234,7 +234,7 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
 
     err = cursor_parse(cursor_text, list->scope, &req->arena, &cursor, why);
     if (err == OK)
-        list->resume_below = (struct msg_job_place){cursor.numbers[0], cursor.numbers[1]};
+        list->resume_below = (struct msg_job_sort_key){cursor.numbers[0], cursor.numbers[1]};
     return err;
 }
 

@@ -103,7 +103,7 @@ static void build_count_query(struct slot_scan *scan, uint32_t slot, uint32_t li
      * answer stopped. The scan also prepares queries for later slots in advance. Those start at the beginning. */
     if (slot == scan->slot) {
         ret->rules.after = update->counted.next;
-        ret->rules.ttl_place = update->counted.ttl_place;
+        ret->rules.ttl_sort_key = update->counted.ttl_sort_key;
     }
 }
 
@@ -121,12 +121,12 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
         update->counted.channels += answer.rules.channels;
 
         /* An answer may cover only a part of the slot. Save where it has stopped: `next` is the last channel examined,
-         * and ttl_place says where to continue if that channel is unfinished. If the id is empty, the slot is done.
+         * and ttl_sort_key says where to continue if that channel is unfinished. If the id is empty, the slot is done.
          *
          * The id's bytes are freed with `arena` below, so keep a copy in update->next_id. */
         struct channel next = answer.rules.next;
         update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
-        update->counted.ttl_place = answer.rules.ttl_place;
+        update->counted.ttl_sort_key = answer.rules.ttl_sort_key;
         scan->has_more_items = next.id.len > 0;
         if (scan->has_more_items)
             memcpy(update->next_id, next.id.data, next.id.len);

@@ -145,7 +145,7 @@ static bool accept_one(struct loop *loop, int listener_index)
     struct address_key key = address_key_of((struct sockaddr *)&accepted->address);
     accepted->capacity = capacity_take(http, listener_index, address_limits_acquire(&http->address_limits, key));
     atomic_fetch_add(&http->shared.connections_count, 1);
-    struct loop *target = choose_loop(http, accepted->capacity.kind == PLACE_LOBBY);
+    struct loop *target = choose_loop(http, accepted->capacity.kind == CAPACITY_LOBBY);
     atomic_fetch_add(&target->connections_count, 1);
 
     if (target == loop)

@@ -31,16 +31,16 @@ static uint32_t lobby_limit(struct http *http, int listener)
 /* Returns the listener's counter for this kind of capacity. */
 static atomic_uint *listener_counter(struct http *http, const struct capacity *capacity)
 {
-    return &http->listeners[capacity->listener].places[capacity->kind];
+    return &http->listeners[capacity->listener].capacity_used[capacity->kind];
 }
 
 /* Returns the counter in which the client's address counts this connection. Returns NULL for an operator, and for a
  * client at the admin listener, which are not limited by address. */
 static atomic_uint *address_counter(const struct capacity *capacity)
 {
-    if (capacity->kind == PLACE_LOBBY)
+    if (capacity->kind == CAPACITY_LOBBY)
         return &capacity->address->in_lobby;
-    if (capacity->kind == PLACE_CLIENT && capacity->listener == LISTENER_MAIN)
+    if (capacity->kind == CAPACITY_CLIENT && capacity->listener == LISTENER_MAIN)
         return &capacity->address->connections;
     return NULL;
 }
@@ -58,7 +58,7 @@ static bool increment_if_below(atomic_uint *count, uint32_t limit)
 static bool try_occupy(struct http *http, const struct capacity *capacity)
 {
     uint32_t limit =
-        capacity->kind == PLACE_CLIENT ? client_limit(http, capacity->listener) : HTTP_OPERATOR_CONNECTIONS;
+        capacity->kind == CAPACITY_CLIENT ? client_limit(http, capacity->listener) : HTTP_OPERATOR_CONNECTIONS;
     atomic_uint *address_count = address_counter(capacity);
 
     /* Count the connection for the address first, and undo that if the listener is full. */
@@ -82,10 +82,10 @@ static void occupy_beyond_limits(struct http *http, const struct capacity *capac
 
 struct capacity capacity_take(struct http *http, int listener, struct address *address)
 {
-    struct capacity capacity = {PLACE_CLIENT, listener, address};
+    struct capacity capacity = {CAPACITY_CLIENT, listener, address};
     if (try_occupy(http, &capacity))
         return capacity;
-    capacity.kind = PLACE_LOBBY;
+    capacity.kind = CAPACITY_LOBBY;
     occupy_beyond_limits(http, &capacity);
     return capacity;
 }
@@ -98,13 +98,13 @@ void capacity_release(struct http *http, const struct capacity *capacity)
     atomic_fetch_sub(listener_counter(http, capacity), 1);
 
     /* The first loop does not accept while the lobby is full, so tell it that there is room again. */
-    if (capacity->kind == PLACE_LOBBY && atomic_load(&http->listeners[capacity->listener].is_full))
+    if (capacity->kind == CAPACITY_LOBBY && atomic_load(&http->listeners[capacity->listener].is_full))
         mailbox_wake(&http->loops[0].mailbox);
 }
 
 bool capacity_move(struct http *http, struct capacity *capacity, enum capacity_kind kind)
 {
-    assert(capacity->kind == PLACE_LOBBY && kind != PLACE_LOBBY);
+    assert(capacity->kind == CAPACITY_LOBBY && kind != CAPACITY_LOBBY);
     const struct capacity new_capacity = {kind, capacity->listener, capacity->address};
     if (!try_occupy(http, &new_capacity))
         return false;
@@ -127,9 +127,9 @@ bool capacity_can_swap(struct http *http, const struct capacity *waiting, const 
 
 void capacity_force(struct http *http, struct capacity *capacity)
 {
-    assert(capacity->kind == PLACE_LOBBY);
+    assert(capacity->kind == CAPACITY_LOBBY);
     capacity_release(http, capacity);
-    capacity->kind = PLACE_CLIENT;
+    capacity->kind = CAPACITY_CLIENT;
     occupy_beyond_limits(http, capacity);
 }
 
@@ -142,12 +142,12 @@ bool capacity_is_exceeded(struct http *http, const struct capacity *capacity)
 
 bool capacity_is_full(struct http *http, int listener)
 {
-    return atomic_load(&http->listeners[listener].places[PLACE_CLIENT]) >= client_limit(http, listener);
+    return atomic_load(&http->listeners[listener].capacity_used[CAPACITY_CLIENT]) >= client_limit(http, listener);
 }
 
 bool capacity_lobby_is_full(struct http *http, int listener)
 {
-    return atomic_load(&http->listeners[listener].places[PLACE_LOBBY]) >= lobby_limit(http, listener);
+    return atomic_load(&http->listeners[listener].capacity_used[CAPACITY_LOBBY]) >= lobby_limit(http, listener);
 }
 
 uint32_t capacity_lobby_share(struct http *http, int listener)

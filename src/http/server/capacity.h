@@ -18,7 +18,7 @@
 
 struct http;
 
-enum capacity_kind { PLACE_CLIENT, PLACE_LOBBY, PLACE_OPERATOR, PLACE_KINDS };
+enum capacity_kind { CAPACITY_CLIENT, CAPACITY_LOBBY, CAPACITY_OPERATOR, CAPACITY_KINDS };
 
 struct capacity {
     enum capacity_kind kind;

@@ -50,7 +50,7 @@ void connection_become_idle(struct connection *connection)
 
     /* The list of idle connections serves to free capacity for a new client. Connections in the lobby and those in the
      * capacity for operators do not belong there: they are closed after one request. */
-    if (connection->capacity.kind != PLACE_CLIENT)
+    if (connection->capacity.kind != CAPACITY_CLIENT)
         return;
     /* A connection leaves the list when the headers of a request are complete. If the request has ended before that, it
      * is still there, and must not be added twice. */
@@ -132,11 +132,11 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
 
     /* Try the capacity for clients first. If none is free, an operator can use that for operators. The last resort is
      * to close an idle connection. */
-    bool has_capacity = capacity_move(http, &connection->capacity, PLACE_CLIENT);
+    bool has_capacity = capacity_move(http, &connection->capacity, CAPACITY_CLIENT);
     if (!has_capacity && request_is_health_check(&ex->req)) /* it is answered from the lobby */
         return OK;
     if (!has_capacity && ex->caller_kind == CALLER_OPERATOR)
-        has_capacity = capacity_move(http, &connection->capacity, PLACE_OPERATOR);
+        has_capacity = capacity_move(http, &connection->capacity, CAPACITY_OPERATOR);
     if (has_capacity || replace_idle(connection)) {
         remove_from_lobby(connection);
         return OK;
@@ -316,7 +316,7 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     list_init(&connection->idle_link);
     list_init(&connection->lobby_link);
     connection_become_idle(connection); /* skips a connection in the lobby */
-    if (connection->capacity.kind == PLACE_LOBBY) {
+    if (connection->capacity.kind == CAPACITY_LOBBY) {
         connection->idle_since_ms = loop->now_ms;
         list_append(&loop->lobbies[connection->capacity.listener].connections, &connection->lobby_link);
         loop->lobbies[connection->capacity.listener].count++;

@@ -224,7 +224,7 @@ static enum err check_header_block(struct exchange *ex, const char *method, cons
 static enum err admit(struct exchange *ex)
 {
     struct request *req = &ex->req;
-    if (connection_of(ex)->capacity.kind == PLACE_LOBBY) {
+    if (connection_of(ex)->capacity.kind == CAPACITY_LOBBY) {
         /* Serving the request needs capacity outside the lobby. This fails if none is free. */
         enum err err = connection_leave_lobby(connection_of(ex), &req->refusal_why);
         if (err != OK)
@@ -274,7 +274,7 @@ static enum MHD_Result on_header_block(struct exchange *ex, const char *method, 
         err = admit(ex);
     /* A connection above the normal limit uses spare capacity: the lobby, or that for operators. Close it after this
      * one request, to free that for others. */
-    ex->must_close |= connection->capacity.kind != PLACE_CLIENT;
+    ex->must_close |= connection->capacity.kind != CAPACITY_CLIENT;
 
     ex->req.refusal = err;
     if (err != OK)

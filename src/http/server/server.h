@@ -39,8 +39,8 @@ struct accepted {
 struct listen_socket {
     int fd; /* owned; -1: closed */
     bool is_watched;
-    atomic_bool is_full;             /* not accepting; whoever leaves its lobby must wake the first loop */
-    atomic_uint places[PLACE_KINDS]; /* in use */
+    atomic_bool is_full;                       /* not accepting; whoever leaves its lobby must wake the first loop */
+    atomic_uint capacity_used[CAPACITY_KINDS]; /* in use */
 };
 
 /* An instance of the library, with some of the connections of a loop. */

@@ -32,7 +32,7 @@ void watch_mark_due(struct watch *watch, struct exchange *ex);
 /* Whether ex is a waiting reader. Every such reader is in the heap of deadlines. */
 static inline bool watch_is_waiting(const struct exchange *ex)
 {
-    return ex->deadline.place != 0;
+    return ex->deadline.position != 0;
 }
 bool watch_is_empty(const struct watch *watch);
 /* The node calls this when it has applied log entries. Marks as due the readers that wait for the changed channels or

@@ -34,20 +34,20 @@ void job_copy_strings(struct arena *arena, struct row_delete_job *row)
     row->user_channels = arena_copy(arena, row->user_channels);
 }
 
-enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_delete_job *ret, struct why *why)
+enum err jobs_read_one(struct job_lookup lookup, uint64_t log_index, struct row_delete_job *ret, struct why *why)
 {
     struct store_value value;
     store_value_init(&value);
-    enum err err = store_get_delete_job(source.store, source.snapshot, source.slot, log_index, &value, ret);
+    enum err err = store_get_delete_job(lookup.store, lookup.snapshot, lookup.slot, log_index, &value, ret);
     if (err == OK)
-        job_copy_strings(source.arena, ret);
+        job_copy_strings(lookup.arena, ret);
     store_value_done(&value);
-    return err == OK ? OK : why_set(why, err, "cannot read a delete job of slot %u", source.slot);
+    return err == OK ? OK : why_set(why, err, "cannot read a delete job of slot %u", lookup.slot);
 }
 
 /* The state of a search in an index of jobs. */
 struct search {
-    struct job_source source;
+    struct job_lookup lookup;
     struct job_range range;
     uint64_t max_sort_key; /* the search ends at the first index entry whose `number` is higher */
     struct job_rows found;
@@ -67,9 +67,9 @@ static bool add_found(void *arg, const struct job_entry *entry)
 
     if (found->count == found->capacity)
         found->rows =
-            arena_grow(search->source.arena, found->rows, found->count, &found->capacity, sizeof(*found->rows));
+            arena_grow(search->lookup.arena, found->rows, found->count, &found->capacity, sizeof(*found->rows));
 
-    search->err = jobs_read_one(search->source, entry->log_index, &found->rows[found->count], /* why */ NULL);
+    search->err = jobs_read_one(search->lookup, entry->log_index, &found->rows[found->count], /* why */ NULL);
     if (search->err != OK)
         return false;
     found->count++;
@@ -79,26 +79,26 @@ static bool add_found(void *arg, const struct job_entry *entry)
 /* Reads the jobs that search->range of an index lists, up to search->max_sort_key. */
 static enum err search_index(struct search *search, struct job_rows *ret, struct why *why)
 {
-    struct job_source source = search->source;
-    enum err err = store_visit_jobs(source.store, source.snapshot, source.slot, search->range, add_found, search);
+    struct job_lookup lookup = search->lookup;
+    enum err err = store_visit_jobs(lookup.store, lookup.snapshot, lookup.slot, search->range, add_found, search);
     if (err == OK)
         err = search->err;
     if (err == ERR_NOT_FOUND)
         err = ERR_CORRUPT; /* a row and its index entries are written and removed in one batch */
 
     *ret = search->found;
-    return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", source.slot);
+    return err == OK ? OK : why_set(why, err, "cannot read the delete jobs of slot %u", lookup.slot);
 }
 
-enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why)
+enum err jobs_find(struct job_lookup lookup, struct job_range range, struct job_rows *ret, struct why *why)
 {
-    return search_index(&(struct search){.source = source, .range = range, .max_sort_key = UINT64_MAX}, ret, why);
+    return search_index(&(struct search){.lookup = lookup, .range = range, .max_sort_key = UINT64_MAX}, ret, why);
 }
 
-enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why)
+enum err jobs_find_id(struct job_lookup lookup, struct bytes id, struct job_rows *ret, struct why *why)
 {
     struct job_rows found;
-    enum err err = jobs_find(source, jobs_with_id_hash(job_id_hash(id)), &found, why);
+    enum err err = jobs_find(lookup, jobs_with_id_hash(job_id_hash(id)), &found, why);
     *ret = (struct job_rows){0};
 
     /* Different ids can have the same hash. */
@@ -108,11 +108,11 @@ enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows
     return err;
 }
 
-enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor, struct expired_jobs *ret,
+enum err jobs_find_expired(struct job_lookup lookup, uint64_t old_floor, uint64_t floor, struct expired_jobs *ret,
                            struct why *why)
 {
     /* Read the jobs in the order of their last change, from the old floor up to the new floor. */
-    struct search search = {source, jobs_changed_after(old_floor), .max_sort_key = floor};
+    struct search search = {lookup, jobs_changed_after(old_floor), .max_sort_key = floor};
     struct job_rows expired;
     enum err err = search_index(&search, &expired, why);
 
@@ -124,7 +124,7 @@ enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_
             continue;
         struct job_rows *list = expired.rows[i].awaits_lift ? &ret->renewed : &ret->removed;
         if (list->count == list->capacity)
-            list->rows = arena_grow(source.arena, list->rows, list->count, &list->capacity, sizeof(*list->rows));
+            list->rows = arena_grow(lookup.arena, list->rows, list->count, &list->capacity, sizeof(*list->rows));
         list->rows[list->count++] = expired.rows[i];
     }
     return err;
@@ -144,18 +144,18 @@ static bool count_passed_job(void *arg, const struct job_entry *entry)
     return entry->number <= limit->floor;
 }
 
-enum err jobs_limit_floor(struct job_source source, uint64_t old_floor, uint64_t *floor)
+enum err jobs_limit_floor(struct job_lookup lookup, uint64_t old_floor, uint64_t *floor)
 {
     struct job_limit limit = {.floor = *floor};
-    enum err err = store_visit_jobs(source.store, source.snapshot, source.slot, jobs_changed_after(old_floor),
+    enum err err = store_visit_jobs(lookup.store, lookup.snapshot, lookup.slot, jobs_changed_after(old_floor),
                                     count_passed_job, &limit);
     *floor = limit.floor;
     return err;
 }
 
-static struct job_source source_of(struct msg *msg, uint32_t slot)
+static struct job_lookup lookup_of(struct msg *msg, uint32_t slot)
 {
-    return (struct job_source){msg->store, msg->snapshot, slot, &msg->arena};
+    return (struct job_lookup){msg->store, msg->snapshot, slot, &msg->arena};
 }
 
 /* ---- the state in memory ---------------------------------------------------------------------- */
@@ -210,18 +210,18 @@ static bool load_block(void *slot_or_null, const struct job_entry *entry)
 
 /* Reads the running jobs and the blocked users into `slot`. If slot is NULL, it only makes the reads, which brings the
  * rows into the store's cache and finds damage. */
-static enum err read_running_and_blocked(struct msg *msg, struct job_source source, struct slot *slot, struct why *why)
+static enum err read_running_and_blocked(struct msg *msg, struct job_lookup lookup, struct slot *slot, struct why *why)
 {
     struct job_rows running;
-    enum err err = jobs_find(source, jobs_all_of(JOB_INDEX_RUNNING), &running, why);
+    enum err err = jobs_find(lookup, jobs_all_of(JOB_INDEX_RUNNING), &running, why);
     if (err != OK)
         return err;
     for (uint32_t i = 0; slot != NULL && i < running.count; i++)
         add_running(msg, slot, &running.rows[i]);
 
     err =
-        store_visit_jobs(source.store, source.snapshot, source.slot, jobs_all_of(JOB_INDEX_BLOCKING), load_block, slot);
-    return err == OK ? OK : why_set(why, err, "cannot read the blocked users of slot %u", source.slot);
+        store_visit_jobs(lookup.store, lookup.snapshot, lookup.slot, jobs_all_of(JOB_INDEX_BLOCKING), load_block, slot);
+    return err == OK ? OK : why_set(why, err, "cannot read the blocked users of slot %u", lookup.slot);
 }
 
 enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why)
@@ -229,14 +229,14 @@ enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why)
     struct arena arena;
     arena_init(&arena);
     slot->blocks = msg->blocks;
-    enum err err = read_running_and_blocked(msg, (struct job_source){msg->store, NULL, slot->id, &arena}, slot, why);
+    enum err err = read_running_and_blocked(msg, (struct job_lookup){msg->store, NULL, slot->id, &arena}, slot, why);
     arena_done(&arena);
     return err;
 }
 
 enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why)
 {
-    return read_running_and_blocked(reader, source_of(reader, slot), NULL, why);
+    return read_running_and_blocked(reader, lookup_of(reader, slot), NULL, why);
 }
 
 /* ---- commands --------------------------------------------------------------------------------- */
@@ -337,7 +337,7 @@ static enum delete_job_state next_state(enum delete_job_state state, enum delete
 
 /* Finds the selected channels whose id is selection->channel_id; there is at most one for each channel type. Appends
  * their internal numbers (row_channel.number), by which an ended job can refer to them without their names. */
-static enum err list_channels_with_id(struct job_source source, const struct selection *selection, struct buf *numbers)
+static enum err list_channels_with_id(struct job_lookup lookup, const struct selection *selection, struct buf *numbers)
 {
     struct store_value value;
     enum err err = OK;
@@ -349,7 +349,7 @@ static enum err list_channels_with_id(struct job_source source, const struct sel
             continue;
 
         struct row_channel row;
-        err = store_get_channel(source.store, source.snapshot, source.slot, channel, &value, &row);
+        err = store_get_channel(lookup.store, lookup.snapshot, lookup.slot, channel, &value, &row);
         if (err == OK)
             buf_put_le64(numbers, row.number);
     }
@@ -360,11 +360,11 @@ static enum err list_channels_with_id(struct job_source source, const struct sel
 
 /* Appends the number (row_channel.number) of each channel that has the selection's prefix. Stops after JOB_LIST_MAX + 1
  * of them, so that the caller notices if they are too many. */
-static enum err list_channels_with_prefix(struct job_source source, const struct selection *selection,
+static enum err list_channels_with_prefix(struct job_lookup lookup, const struct selection *selection,
                                           struct buf *numbers)
 {
     struct store_iter *iter =
-        store_iter_channels(source.store, source.snapshot, source.slot, type_filter_get(selection->channel_type),
+        store_iter_channels(lookup.store, lookup.snapshot, lookup.slot, type_filter_get(selection->channel_type),
                             selection->channel_prefix, (struct channel){0});
     for (uint32_t count = 0; count <= JOB_LIST_MAX && store_iter_next(iter); count++)
         buf_put_le64(numbers, store_iter_channel_row(iter)->number);
@@ -374,18 +374,18 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
 /* Records which channels an ending job has selected, because an undo needs to know. The job's channel id or prefix is
  * about to be cleared, so this lists the channels by number in row->channel_numbers. With more than JOB_LIST_MAX
  * channels there is no list, and row->channels stays JOB_CHANNELS_UNKNOWN. */
-static enum err record_selected_channels(struct job_source source, struct row_delete_job *row, struct why *why)
+static enum err record_selected_channels(struct job_lookup lookup, struct row_delete_job *row, struct why *why)
 {
     const struct selection *selection = &row->selection;
     if (!selection_loses_channel_names(selection)) /* it has no channel id or prefix that will be cleared */
         return OK;
 
     bool has_id = selection->channel_id.len > 0;
-    uint32_t slot_count = store_identity(source.store)->slot_count;
+    uint32_t slot_count = store_identity(lookup.store)->slot_count;
 
     /* Every slot runs the job. If the job's channel id belongs to another slot, the job selects nothing here. Then
      * also drop foreign_consumers, to save space: the job's status takes that list from the channel's own slot. */
-    if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
+    if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != lookup.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;
         return OK;
@@ -394,15 +394,15 @@ static enum err record_selected_channels(struct job_source source, struct row_de
     struct buf numbers = BUF_INIT;
     enum err err;
     if (has_id)
-        err = list_channels_with_id(source, selection, &numbers);
+        err = list_channels_with_id(lookup, selection, &numbers);
     else
-        err = list_channels_with_prefix(source, selection, &numbers);
+        err = list_channels_with_prefix(lookup, selection, &numbers);
     if (err == OK && numbers.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
         row->channels = JOB_CHANNELS_LISTED;
-        row->channel_numbers = arena_copy(source.arena, buf_bytes(&numbers));
+        row->channel_numbers = arena_copy(lookup.arena, buf_bytes(&numbers));
     }
     buf_done(&numbers);
-    return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", source.slot);
+    return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", lookup.slot);
 }
 
 /* Whether a job that ends in row->state has deleted all messages of its users, and so removes their user rows. */
@@ -414,7 +414,7 @@ static bool removes_user_rows(const struct row_delete_job *row)
 /* Sets row->left_rows to the ids of the user rows that an ending job has selected, but leaves in the index of users.
  * The job is about to lose its user names, so only these ids can tell an undo whose messages it selected. row->state
  * must already say how the job ends. */
-static void record_remaining_user_rows(struct job_source source, struct row_delete_job *row,
+static void record_remaining_user_rows(struct job_lookup lookup, struct row_delete_job *row,
                                        const struct user_rows *users)
 {
     if (row->selection.from_uid.len == 0 || users->has_more)
@@ -428,14 +428,14 @@ static void record_remaining_user_rows(struct job_source source, struct row_dele
     /* lists_left_rows tells an empty list from one that does not fit. */
     if (ids.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
         row->lists_left_rows = true;
-        row->left_rows = arena_copy(source.arena, buf_bytes(&ids));
+        row->left_rows = arena_copy(lookup.arena, buf_bytes(&ids));
     }
     buf_done(&ids);
 }
 
 /* Appends the number of each channel in `users` once. Stops after JOB_USER_CHANNELS_MAX + 1 of them, so that the caller
  * notices if they are too many. */
-static enum err list_channels_of_users(struct job_source source, const struct user_rows *users, struct buf *numbers)
+static enum err list_channels_of_users(struct job_lookup lookup, const struct user_rows *users, struct buf *numbers)
 {
     struct store_value value;
     store_value_init(&value);
@@ -444,7 +444,7 @@ static enum err list_channels_of_users(struct job_source source, const struct us
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < users->count && map_count(listed) <= JOB_USER_CHANNELS_MAX; i++) {
         struct row_channel row;
-        err = store_get_channel(source.store, source.snapshot, source.slot, users->items[i].channel, &value, &row);
+        err = store_get_channel(lookup.store, lookup.snapshot, lookup.slot, users->items[i].channel, &value, &row);
         if (err == OK && map_put_u64(listed, row.number, listed) == NULL)
             buf_put_le64(numbers, row.number);
     }
@@ -458,7 +458,7 @@ static enum err list_channels_of_users(struct job_source source, const struct us
  * row->user_channels. The purge after an erasure can then clean only these channels. If they are too many,
  * row->lists_user_channels stays false, and the purge cleans the whole slot.
  * row->state must already say how the job ends. */
-static enum err record_user_channels(struct job_source source, struct row_delete_job *row,
+static enum err record_user_channels(struct job_lookup lookup, struct row_delete_job *row,
                                      const struct user_rows *users, struct why *why)
 {
     /* Two kinds of jobs that select users need the list (job_concerns_erasures):
@@ -470,10 +470,10 @@ static enum err record_user_channels(struct job_source source, struct row_delete
         return OK;
 
     struct buf numbers = BUF_INIT;
-    enum err err = list_channels_of_users(source, users, &numbers);
+    enum err err = list_channels_of_users(lookup, users, &numbers);
     if (err == OK && numbers.len <= JOB_USER_CHANNELS_MAX * sizeof(uint64_t)) {
         row->lists_user_channels = true;
-        row->user_channels = arena_copy(source.arena, buf_bytes(&numbers));
+        row->user_channels = arena_copy(lookup.arena, buf_bytes(&numbers));
     }
     buf_done(&numbers);
 
@@ -481,12 +481,12 @@ static enum err record_user_channels(struct job_source source, struct row_delete
      * so the purge cleans the whole slot. */
     if (err == OK || err == ERR_NOT_FOUND)
         return OK;
-    return why_set(why, err, "cannot read the channels of a user in slot %u", source.slot);
+    return why_set(why, err, "cannot read the channels of a user in slot %u", lookup.slot);
 }
 
 /* Makes all reads for the end of a job, and returns its next user rows. The job is about to lose its names, so this
  * records in `row` what they have selected. row->state must already say how the job ends. */
-static enum err read_for_end(struct job_source source, const struct command_delete_job *command,
+static enum err read_for_end(struct job_lookup lookup, const struct command_delete_job *command,
                              struct row_delete_job *row, struct user_rows *ret_users, struct why *why)
 {
     struct user_row after = {0};
@@ -496,13 +496,13 @@ static enum err read_for_end(struct job_source source, const struct command_dele
         after.channel = (struct channel){(uint8_t)type_filter_get(resume->channel_type), resume->channel_id};
     }
 
-    enum err err = user_rows_read(source, &row->selection, &after, ret_users, why);
+    enum err err = user_rows_read(lookup, &row->selection, &after, ret_users, why);
     if (err == OK)
-        err = record_selected_channels(source, row, why);
+        err = record_selected_channels(lookup, row, why);
     if (err != OK)
         return err;
-    record_remaining_user_rows(source, row, ret_users);
-    return record_user_channels(source, row, ret_users, why);
+    record_remaining_user_rows(lookup, row, ret_users);
+    return record_user_channels(lookup, row, ret_users, why);
 }
 
 /* Keeps the job `old` running after an END that has handled its user rows only up to `last`. */
@@ -575,7 +575,7 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     if (ends) {
         assert(old->state == DELETE_JOB_RUNNING); /* a job ends once */
         struct user_rows users;
-        enum err err = read_for_end(source_of(msg, slot->id), &entry->command->delete_job, &row, &users, why);
+        enum err err = read_for_end(lookup_of(msg, slot->id), &entry->command->delete_job, &row, &users, why);
         if (err != OK)
             return err;
 
@@ -614,16 +614,16 @@ struct command_targets {
 
 /* Reads the jobs that a command acts on: for UNBLOCK, all that block its user; for any other step, the job with its id,
  * if that exists. Also finds the user who will no longer be blocked after the command, if there is one. */
-static enum err read_command_targets(struct job_source source, const struct command_delete_job *command,
+static enum err read_command_targets(struct job_lookup lookup, const struct command_delete_job *command,
                                      struct command_targets *ret, struct why *why)
 {
     *ret = (struct command_targets){0};
     if (command->step == DELETE_JOB_UNBLOCK) {
         ret->unblocked_user = command->selection.from_uid;
-        return jobs_find(source, jobs_blocking(ret->unblocked_user), &ret->jobs, why);
+        return jobs_find(lookup, jobs_blocking(ret->unblocked_user), &ret->jobs, why);
     }
 
-    enum err err = jobs_find_id(source, command->job, &ret->jobs, why);
+    enum err err = jobs_find_id(lookup, command->job, &ret->jobs, why);
     if (err != OK || ret->jobs.count == 0)
         return err;
 
@@ -633,7 +633,7 @@ static enum err read_command_targets(struct job_source source, const struct comm
         return OK;
     struct bytes user = ret->jobs.rows[0].selection.from_uid;
     struct job_rows blocking;
-    err = jobs_find(source, jobs_blocking(user), &blocking, why);
+    err = jobs_find(lookup, jobs_blocking(user), &blocking, why);
     if (blocking.count == 1) /* only the job that is being cancelled */
         ret->unblocked_user = user;
     return err;
@@ -645,7 +645,7 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
     struct command_targets targets; /* the existing jobs that the command names, and the user that it unblocks */
     enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err == OK)
-        err = read_command_targets(source_of(msg, slot->id), command, &targets, why);
+        err = read_command_targets(lookup_of(msg, slot->id), command, &targets, why);
     if (err != OK)
         return err;
 
@@ -678,7 +678,7 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
 enum err job_check(struct msg *reader, uint32_t slot, const struct command_delete_job *command, struct why *why)
 {
     struct command_targets targets;
-    enum err err = read_command_targets(source_of(reader, slot), command, &targets, why);
+    enum err err = read_command_targets(lookup_of(reader, slot), command, &targets, why);
     if (err != OK || targets.jobs.count == 0)
         return err;
 
@@ -689,7 +689,7 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
     if (state == job->state)
         return OK;
     job->state = (uint8_t)state;
-    return read_for_end(source_of(reader, slot), command, job, &(struct user_rows){0}, why);
+    return read_for_end(lookup_of(reader, slot), command, job, &(struct user_rows){0}, why);
 }
 
 /* ---- raising the floor of the delete log ------------------------------------------------------ */

@@ -19,7 +19,7 @@ struct expired_jobs {
 };
 
 /* Where rows are read. All members are borrowed. */
-struct job_source {
+struct job_lookup {
     struct store *store;
     const struct store_snapshot *snapshot; /* NULL: the newest rows; then no other thread may change them */
     uint32_t slot;
@@ -27,22 +27,22 @@ struct job_source {
 };
 
 /* Reads the row of the job that began at log_index. Errors: also ERR_NOT_FOUND */
-MUST_USE enum err jobs_read_one(struct job_source source, uint64_t log_index, struct row_delete_job *ret,
+MUST_USE enum err jobs_read_one(struct job_lookup lookup, uint64_t log_index, struct row_delete_job *ret,
                                 struct why *why);
 /* Reads the jobs that a part of an index lists, in its order. */
-MUST_USE enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why);
+MUST_USE enum err jobs_find(struct job_lookup lookup, struct job_range range, struct job_rows *ret, struct why *why);
 /* Sets *ret to a list with the one job that has this id, or to an empty list. Rows from another node or a backup may
  * repeat an id: the first wins. */
-MUST_USE enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why);
+MUST_USE enum err jobs_find_id(struct job_lookup lookup, struct bytes id, struct job_rows *ret, struct why *why);
 /* Ended jobs expire together with the old records of the delete log. When the floor rises from old_floor to `floor`,
  * this finds the ended jobs whose rows last changed between these two log indexes. It divides them into those that the
  * caller must remove (ret->removed), and those that it must keep longer (ret->renewed). A job that still blocks a
  * user is in neither list. */
-MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor,
+MUST_USE enum err jobs_find_expired(struct job_lookup lookup, uint64_t old_floor, uint64_t floor,
                                     struct expired_jobs *ret, struct why *why);
 /* Lowers *floor until it passes at most WORK_FLOOR_JOBS ended jobs after old_floor, or only the jobs that one entry has
  * changed. */
-MUST_USE enum err jobs_limit_floor(struct job_source source, uint64_t old_floor, uint64_t *floor);
+MUST_USE enum err jobs_limit_floor(struct job_lookup lookup, uint64_t old_floor, uint64_t *floor);
 /* Postpones the expiry of `jobs`, which a legal hold kept from finishing. Their rows must stay as a reminder to repeat
  * them after the hold is lifted. A job expires by the age of its row's last change, so this writes each row again,
  * with the index and time of `entry`, the log entry that is being applied. */

@@ -104,7 +104,7 @@ static enum err limit_records(struct msg *msg, uint32_t slot, struct floor old, 
 enum err floor_limit(struct msg *msg, uint32_t slot, struct floor old, struct floor *floor, struct why *why)
 {
     uint64_t last = floor->index;
-    enum err err = jobs_limit_floor((struct job_source){msg->store, msg->snapshot, slot, /* arena */ NULL},
+    enum err err = jobs_limit_floor((struct job_lookup){msg->store, msg->snapshot, slot, /* arena */ NULL},
                                     old.requested, &floor->requested);
     if (err == OK)
         err = proofs_limit_floor(msg->store, msg->snapshot, slot, old.requested, &floor->requested);
@@ -119,9 +119,9 @@ enum err floor_limit(struct msg *msg, uint32_t slot, struct floor old, struct fl
 enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
                          struct expired_jobs *ret_expired, struct job_rows *ret_running, struct why *why)
 {
-    const struct job_source source = {msg->store, msg->snapshot, slot, &msg->arena};
-    enum err err = jobs_find_expired(source, old.requested, raised.requested, ret_expired, why);
-    return err == OK ? jobs_find(source, jobs_all_of(JOB_INDEX_RUNNING), ret_running, why) : err;
+    const struct job_lookup lookup = {msg->store, msg->snapshot, slot, &msg->arena};
+    enum err err = jobs_find_expired(lookup, old.requested, raised.requested, ret_expired, why);
+    return err == OK ? jobs_find(lookup, jobs_all_of(JOB_INDEX_RUNNING), ret_running, why) : err;
 }
 
 /* Discards the oldest part of the slot's delete log: removes the delete records, proofs and ended jobs between the

@@ -405,7 +405,7 @@ static void examine_row(struct arena *arena, const struct selection *selection, 
     rows->items[rows->count++] = rows->last;
 }
 
-enum err user_rows_read(struct job_source source, const struct selection *selection, const struct user_row *after,
+enum err user_rows_read(struct job_lookup lookup, const struct selection *selection, const struct user_row *after,
                         struct user_rows *ret, struct why *why)
 {
     struct store_users users;
@@ -413,18 +413,18 @@ enum err user_rows_read(struct job_source source, const struct selection *select
     *ret = (struct user_rows){0};
 
     enum err err =
-        store_find_users(source.store, source.snapshot, source.slot, selection->from_uid, after->from_uid, &users);
+        store_find_users(lookup.store, lookup.snapshot, lookup.slot, selection->from_uid, after->from_uid, &users);
     for (uint32_t i = 0; err == OK && !ret->has_more && i < users.count; i++) {
         struct bytes name = users.names[i];
         struct channel from = bytes_is_equal(name, after->from_uid) ? after->channel : (struct channel){0};
-        struct store_iter *iter = store_iter_user_channels(source.store, source.snapshot, source.slot, name, from);
+        struct store_iter *iter = store_iter_user_channels(lookup.store, lookup.snapshot, lookup.slot, name, from);
         while (!ret->has_more && store_iter_next(iter)) {
-            examine_row(source.arena, selection, name, iter, ret);
+            examine_row(lookup.arena, selection, name, iter, ret);
             ret->has_more = ++examined == WORK_JOB_USER_ROWS;
         }
         err = store_iter_done(iter);
     }
-    return err == OK ? OK : why_set(why, err, "cannot read the channels of a user in slot %u", source.slot);
+    return err == OK ? OK : why_set(why, err, "cannot read the channels of a user in slot %u", lookup.slot);
 }
 
 void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *entry, const struct user_rows *rows,

@@ -46,9 +46,9 @@ struct user_rows {
     bool has_more; /* rows after `last` were not examined */
     struct user_row last;
 };
-/* Reads the rows that a selection's users have in its channels into source.arena. It begins after the key of `after`
+/* Reads the rows that a selection's users have in its channels into lookup.arena. It begins after the key of `after`
  * (all zero: at the first row), and examines at most WORK_JOB_USER_ROWS. */
-MUST_USE enum err user_rows_read(struct job_source source, const struct selection *selection,
+MUST_USE enum err user_rows_read(struct job_lookup lookup, const struct selection *selection,
                                  const struct user_row *after, struct user_rows *ret, struct why *why);
 /* Removes those of a finished job's rows that were last written before begin_index, the log index of its BEGIN. */
 void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *entry, const struct user_rows *rows,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the rows of a slot for a backup, one kind of rows (a section) after the other. The RocksDB snapshot (struct
- * msg_source) and the filling of chunks are shared with installs.
+ * msg_install_sender) and the filling of chunks are shared with installs.
  *
  * A channel's row has the number and time of its last message, but is not rewritten for each new message. So the
  * backup gets a copy of the row with the current values. All other rows are sent as they are stored. The hashes of
@@ -44,7 +44,7 @@ struct changed_channel {
 };
 
 struct msg_backup {
-    struct msg_source *source; /* owned */
+    struct msg_install_sender *sender; /* owned */
     uint64_t since;
     struct msg_backup_info info;
     enum section section;
@@ -123,20 +123,20 @@ static bool collect_job_index(void *jobs, const struct job_entry *entry)
  * changed after `since`, and the unfinished ones (running, held, or not yet begun in all slots). */
 static enum err select_jobs(struct msg_backup *backup, struct why *why)
 {
-    struct msg_source *source = backup->source;
+    struct msg_install_sender *sender = backup->sender;
 
     /* A restore assumes that a missing job is unchanged, and takes it from an older backup. But the slot removes old
      * jobs, up to the floor. If the floor is above `since`, a missing job may instead have changed and then been
      * removed. The backup then includes all jobs, so that the restore needs no older ones. */
-    uint64_t since = backup_leaves_out_jobs(backup->since, source->state.floor) ? backup->since : 0;
+    uint64_t since = backup_leaves_out_jobs(backup->since, sender->state.floor) ? backup->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
                                       jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
 
     enum err err = OK;
     for (size_t i = 0; err == OK && i < ARRAY_LEN(lists); i++)
-        err = store_visit_jobs(source->store, source->snapshot, source->slot, lists[i], collect_job_index,
+        err = store_visit_jobs(sender->store, sender->snapshot, sender->slot, lists[i], collect_job_index,
                                &backup->job_indexes);
-    return err == OK ? OK : source_fault(source, err, "delete jobs", why);
+    return err == OK ? OK : sender_fault(sender, err, "delete jobs", why);
 }
 
 static void note_maybe_forgotten(struct msg_backup *backup, uint64_t channel_number)
@@ -149,20 +149,20 @@ static void note_maybe_forgotten(struct msg_backup *backup, uint64_t channel_num
  * them again (includes_record). */
 static enum err collect_forgotten_channels(struct msg_backup *backup, struct why *why)
 {
-    struct msg_source *source = backup->source;
+    struct msg_install_sender *sender = backup->sender;
 
-    if (source->state.last_forget_index <= backup->since)
+    if (sender->state.last_forget_index <= backup->since)
         return OK;
 
-    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL,
-                                                    backup->since + 1, source->state.last_forget_index);
+    struct store_iter *iter = store_iter_delete_log(sender->store, sender->snapshot, sender->slot, /* channel */ NULL,
+                                                    backup->since + 1, sender->state.last_forget_index);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->trace.is_last) /* this record has removed the channel itself */
             note_maybe_forgotten(backup, record->trace.number);
     }
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : source_fault(source, err, "delete log", why);
+    return err == OK ? OK : sender_fault(sender, err, "delete log", why);
 }
 
 /* Whether a differential backup has this delete record. Normally it has only the records after `since`. But forgetting
@@ -178,7 +178,7 @@ static bool includes_record(const struct msg_backup *backup, const struct row_de
  * log index. select_jobs has stored the indexes of the jobs to send in backup->job_indexes, as sorted ranges. */
 static enum err add_jobs(struct msg_backup *backup, struct why *why)
 {
-    struct msg_source *source = backup->source;
+    struct msg_install_sender *sender = backup->sender;
     struct chunk_writer *writer = &backup->writer;
     const struct ranges *jobs = &backup->job_indexes;
     for (;;) {
@@ -188,13 +188,13 @@ static enum err add_jobs(struct msg_backup *backup, struct why *why)
             break;
 
         uint64_t log_index = MAX(jobs->items[i].start, writer->at.number + 1);
-        struct store_row row = {STORE_USERS, source->slot, .number = log_index, .kind = STORE_USERS_JOB};
-        enum err err = store_get_delete_job(source->store, source->snapshot, source->slot, log_index, &source->value,
+        struct store_row row = {STORE_USERS, sender->slot, .number = log_index, .kind = STORE_USERS_JOB};
+        enum err err = store_get_delete_job(sender->store, sender->snapshot, sender->slot, log_index, &sender->value,
                                             &row.delete_job);
         if (err != OK)
-            return source_fault(source, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "delete jobs", why);
+            return sender_fault(sender, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "delete jobs", why);
 
-        if (!source_add_row(writer, &row))
+        if (!sender_add_row(writer, &row))
             break;
         writer->at.number = log_index;
     }
@@ -205,7 +205,7 @@ static enum err add_jobs(struct msg_backup *backup, struct why *why)
  * jobs come before that index, so the cursor gets the highest key that a job can have. */
 static void skip_to_user_rows(struct msg_backup *backup)
 {
-    const struct store_row last_job = {STORE_USERS, backup->source->slot, .number = UINT64_MAX, .kind = STORE_USERS_JOB,
+    const struct store_row last_job = {STORE_USERS, backup->sender->slot, .number = UINT64_MAX, .kind = STORE_USERS_JOB,
                                        .delete_job.log_index = UINT64_MAX};
     struct buf key = BUF_INIT, value = BUF_INIT;
     store_row_encode(&last_job, &key, &value);
@@ -217,41 +217,41 @@ static void skip_to_user_rows(struct msg_backup *backup)
 /* ---- opening and closing ----------------------------------------------------------------------------- */
 
 /* Checks that a backup since this log index can be made from the slot. Errors: as msg_backup_open */
-static enum err check_source(struct msg_source *source, uint32_t slot, uint64_t since, struct why *why)
+static enum err check_source(struct msg_install_sender *sender, uint32_t slot, uint64_t since, struct why *why)
 {
     /* While an install runs, the rows of the slot are incomplete. */
     struct bytes marker;
     enum err err =
-        store_get_slot_value(source->store, source->snapshot, slot, STORE_SLOT_INSTALLING, &source->value, &marker);
+        store_get_slot_value(sender->store, sender->snapshot, slot, STORE_SLOT_INSTALLING, &sender->value, &marker);
     if (err == OK)
         return why_set(why, ERR_UNREADY, "the replica of slot %u is being replaced", slot);
     if (err != ERR_NOT_FOUND)
-        return source_fault(source, err, "values", why);
+        return sender_fault(sender, err, "values", why);
 
-    if (since > source->applied.index)
+    if (since > sender->applied.index)
         return why_set(why, ERR_CONFLICT, "'since' is above the last log index of slot %u, which is %" PRIu64, slot,
-                       source->applied.index);
+                       sender->applied.index);
     return OK;
 }
 
 enum err msg_backup_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_backup **ret, struct why *why)
 {
-    struct msg_source *source;
-    enum err err = msg_source_open(msg, slot, &source, why);
+    struct msg_install_sender *sender;
+    enum err err = msg_install_sender_open(msg, slot, &sender, why);
     if (err != OK)
         return err;
 
-    err = check_source(source, slot, since, why);
+    err = check_source(sender, slot, since, why);
     if (err != OK) {
-        msg_source_close(source);
+        msg_install_sender_close(sender);
         return err;
     }
 
     struct msg_backup *backup = alloc_zero(sizeof(*backup));
-    backup->source = source;
+    backup->sender = sender;
     backup->since = since;
-    backup->info.applied = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
-    backup->writer.source = source;
+    backup->info.applied = (struct raft_pos){.term = sender->applied.term, .index = sender->applied.index};
+    backup->writer.sender = sender;
     backup->writer.chunk = &backup->chunk;
     backup->writer.max_rows = WIRE_CHUNK_ROWS_MAX;
     backup->writer.max_bytes = WIRE_CHUNK_SOFT_BYTES;
@@ -283,7 +283,7 @@ void msg_backup_close(struct msg_backup *backup)
         ranges_done(&channel->edited);
         ranges_done(&channel->seqs_to_send);
     }
-    msg_source_close(backup->source);
+    msg_install_sender_close(backup->sender);
     chunk_out_done(&backup->chunk);
     buf_done(&backup->decode_buffer);
     buf_done(&backup->last_key);
@@ -324,7 +324,7 @@ static enum err list_channel_if_changed(struct msg_backup *backup, struct channe
 
     /* Find the first message that was stored after `since`. first_new_seq stays 0 if there is none. */
     if (last_index > backup->since)
-        err = source_find_first_new(backup->source, rows, backup->since, rows.row->last_seq, &first_new_seq,
+        err = sender_find_first_new(backup->sender, rows, backup->since, rows.row->last_seq, &first_new_seq,
                                     &unused_seq, why);
     if (err != OK)
         return err;
@@ -408,7 +408,7 @@ static enum err find_last_message_after_row(struct msg_backup *backup, struct ch
     /* Most channels are short, and walking through their messages is faster than a search. If the walk gives up, search
      * after all. */
     if (!walk_to_last_message(backup, rows))
-        return rows_find_newest(rows, &backup->source->value, ret);
+        return rows_find_newest(rows, &backup->sender->value, ret);
 
     /* The walk has left the last message in last_key and last_value. The key is empty if it has met no message. */
     if (backup->last_key.len == 0)
@@ -427,16 +427,16 @@ static enum err find_last_message_after_row(struct msg_backup *backup, struct ch
  * set. */
 static enum err add_channel(struct msg_backup *backup, const struct store_row *stored, struct why *why)
 {
-    struct msg_source *source = backup->source;
+    struct msg_install_sender *sender = backup->sender;
     struct store_row row = *stored;
-    const struct channel_rows rows = {source->store, source->snapshot, source->slot, row.channel, &row.channel_row};
+    const struct channel_rows rows = {sender->store, sender->snapshot, sender->slot, row.channel, &row.channel_row};
 
     /* ERR_NOT_FOUND means that no message is newer than the row, which is then up to date. */
     struct found_message last;
     uint64_t last_index = row.channel_row.log_index;
     enum err err = find_last_message_after_row(backup, rows, &last);
     if (err != OK && err != ERR_NOT_FOUND)
-        return source_fault(source, err, "messages", why);
+        return sender_fault(sender, err, "messages", why);
     if (err == OK) {
         row.channel_row.last_seq = last.seq;
         row.channel_row.last_timestamp_ms = last.timestamp_ms;
@@ -444,7 +444,7 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
         last_index = message_id_log_index(last.message_id);
     }
 
-    if (!source_add_row(&backup->writer, &row))
+    if (!sender_add_row(&backup->writer, &row))
         return OK; /* the chunk is full, so the next one begins with this channel */
     if (backup->since != 0)
         return list_channel_if_changed(backup, rows, last_index, why);
@@ -498,25 +498,25 @@ static void remember_delete_or_edit(struct msg_backup *backup, const struct back
  * seq in the cursor. */
 static enum err add_message_range(struct msg_backup *backup, struct channel channel, struct range seqs, struct why *why)
 {
-    struct msg_source *source = backup->source;
+    struct msg_install_sender *sender = backup->sender;
     struct chunk_writer *writer = &backup->writer;
     struct store_iter *iter =
-        store_iter_messages(source->store, source->snapshot, source->slot, channel,
+        store_iter_messages(sender->store, sender->snapshot, sender->slot, channel,
                             MAX(seqs.start, writer->at.number + 1), seqs.end, /* descending */ false);
     while (store_iter_next(iter)) {
         const struct store_row row = {.family = STORE_MESSAGES,
-                                      .slot = source->slot,
+                                      .slot = sender->slot,
                                       .channel = channel,
                                       .number = store_iter_number(iter),
                                       .message = *store_iter_message(iter)};
         assert_in_tests(MAX(message_id_log_index(row.message.message_id), row.message.edit.log_index) > backup->since);
-        if (!source_add_row(writer, &row))
+        if (!sender_add_row(writer, &row))
             break;
         writer->at.number = row.number;
     }
 
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : source_fault(source, err, "messages", why);
+    return err == OK ? OK : sender_fault(sender, err, "messages", why);
 }
 
 /* Adds the new and the edited messages of a differential backup to the chunk, until it is full. `sending_channel` and
@@ -559,7 +559,7 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
     bool is_needed_for_differential = backup->since != 0 && section != SECTION_USERS;
     if (section == SECTION_CHANNELS || is_needed_for_differential) {
         row.raw = raw;
-        enum err err = backup_row_decode(&row, backup->source->slot, &backup->decode_buffer, why);
+        enum err err = backup_row_decode(&row, backup->sender->slot, &backup->decode_buffer, why);
         if (err != OK)
             return err;
         if (section == SECTION_CHANNELS)
@@ -574,17 +574,17 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
 
     assert(is_included || backup->since != 0); /* a full backup has all rows */
     if (is_included)
-        (void)source_add(&backup->writer, (enum store_family)raw.family, raw.key, raw.value); /* may set is_full */
+        (void)sender_add(&backup->writer, (enum store_family)raw.family, raw.key, raw.value); /* may set is_full */
     return OK;
 }
 
 /* Adds the next rows of a family to the chunk, until it is full. Continues after the key in the cursor. */
 static enum err add_family(struct msg_backup *backup, enum store_family family, struct why *why)
 {
-    struct msg_source *source = backup->source;
+    struct msg_install_sender *sender = backup->sender;
     struct chunk_writer *writer = &backup->writer;
-    const struct store_raw_range range = {family, source->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
-    struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
+    const struct store_raw_range range = {family, sender->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
+    struct store_raw *raw = store_raw_open(sender->store, sender->snapshot, &range);
 
     enum err err = OK;
     for (uint32_t rows_read = 1; !writer->is_full && store_raw_next(raw); rows_read++) {
@@ -603,7 +603,7 @@ static enum err add_family(struct msg_backup *backup, enum store_family family, 
     (void)close_message_iter(backup);
     enum err iter_err = store_raw_done(raw);
     if (err == OK && iter_err != OK)
-        return source_fault(source, iter_err, "rows", why);
+        return sender_fault(sender, iter_err, "rows", why);
     return err;
 }
 
@@ -615,12 +615,12 @@ static enum err add_section(struct msg_backup *backup, struct why *why)
         [SECTION_EDITS] = STORE_INDEXES,     [SECTION_DEDUP] = STORE_DEDUP,     [SECTION_USERS] = STORE_USERS};
 
     if (backup->section == SECTION_VALUES)
-        return source_add_values(&backup->writer, why);
+        return sender_add_values(&backup->writer, why);
     if (backup->section == SECTION_JOBS)
         return add_jobs(backup, why);
     if (backup->section != SECTION_MESSAGES)
         return add_family(backup, families[backup->section], why);
-    return backup->since == 0 ? source_add_messages(&backup->writer, why) : add_changed_messages(backup, why);
+    return backup->since == 0 ? sender_add_messages(&backup->writer, why) : add_changed_messages(backup, why);
 }
 
 /* Adds the rows of the chunk to the counts, and for a full backup to the digest. */
@@ -633,7 +633,7 @@ static enum err count_and_hash_chunk(struct msg_backup *backup, struct why *why)
         if (backup->since != 0)
             continue;
 
-        enum err err = backup_row_decode(&row, backup->source->slot, &backup->decode_buffer, why);
+        enum err err = backup_row_decode(&row, backup->sender->slot, &backup->decode_buffer, why);
         if (err != OK)
             return err;
         if (!row.is_edit) /* the index of edited messages is no part of the digest */
@@ -680,7 +680,7 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
 
     /* A damaged replica must not produce a backup that looks valid. */
     bool ends_full_backup = *ret_is_last && backup->since == 0;
-    if (ends_full_backup && !hash128_is_equal(backup->digest, backup->source->applied.digest))
-        return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", backup->source->slot);
+    if (ends_full_backup && !hash128_is_equal(backup->digest, backup->sender->applied.digest))
+        return why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", backup->sender->slot);
     return OK;
 }

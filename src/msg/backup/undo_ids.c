@@ -12,9 +12,9 @@
 #include "msg/backup/undoing.h"
 
 /* Returns where jobs_find_id is to read: the slot in the new store. What it finds is allocated in `arena`. */
-static struct job_source job_source_of(const struct msg_merge *merge, struct arena *arena)
+static struct job_lookup job_lookup_of(const struct msg_merge *merge, struct arena *arena)
 {
-    return (struct job_source){merge->options.store, /* snapshot */ NULL, merge->options.slot, arena};
+    return (struct job_lookup){merge->options.store, /* snapshot */ NULL, merge->options.slot, arena};
 }
 
 static bool is_of_named_job(const struct undo *undo, const struct row_delete_record *record)
@@ -30,7 +30,7 @@ static bool is_of_named_job(const struct undo *undo, const struct row_delete_rec
 static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
 {
     struct job_rows found;
-    enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, /* why */ NULL);
+    enum err err = jobs_find_id(job_lookup_of(merge, scratch), id, &found, /* why */ NULL);
     if (err != OK || found.count == 0)
         return merge_check_read(merge, err, why);
 
@@ -57,7 +57,7 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
 {
     uint32_t slot = merge->options.slot;
     struct job_rows found;
-    enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, /* why */ NULL);
+    enum err err = jobs_find_id(job_lookup_of(merge, scratch), id, &found, /* why */ NULL);
     if (err != OK)
         return merge_check_read(merge, err, why);
 
@@ -114,7 +114,7 @@ static enum err check_named_record(struct msg_merge *merge, const struct row_del
 
     /* The request id is either that of a plain delete, which is fine, or that of a job which is not named. */
     struct job_rows job;
-    enum err err = jobs_find_id(job_source_of(merge, scratch), record->origin.request_id, &job, /* why */ NULL);
+    enum err err = jobs_find_id(job_lookup_of(merge, scratch), record->origin.request_id, &job, /* why */ NULL);
     if (err != OK || job.count == 0)
         return merge_check_read(merge, err, why);
     return why_set(why, ERR_CONFLICT,

@@ -298,14 +298,14 @@ static enum err append_other_jobs(struct msg_merge *merge, struct job_range rang
 {
     struct undo *undo = merge->undo;
     struct job_rows found, *jobs = &undo->other_jobs;
-    const struct job_source source = {merge->options.store, /* snapshot */ NULL, merge->options.slot,
+    const struct job_lookup lookup = {merge->options.store, /* snapshot */ NULL, merge->options.slot,
                                       &undo->jobs_arena};
-    enum err err = jobs_find(source, range, &found, /* why */ NULL);
+    enum err err = jobs_find(lookup, range, &found, /* why */ NULL);
     for (uint32_t i = 0; err == OK && i < found.count; i++) {
         if (map_find(undo->named_jobs, found.rows[i].job) != NULL)
             continue;
         if (jobs->count == jobs->capacity)
-            jobs->rows = arena_grow(source.arena, jobs->rows, jobs->count, &jobs->capacity, sizeof(*jobs->rows));
+            jobs->rows = arena_grow(lookup.arena, jobs->rows, jobs->count, &jobs->capacity, sizeof(*jobs->rows));
         jobs->rows[jobs->count++] = found.rows[i];
     }
     return merge_check_read(merge, err, why);

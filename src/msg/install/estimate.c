@@ -22,9 +22,9 @@ enum {
 };
 
 struct estimate {
-    struct msg_source *source;
+    struct msg_install_sender *sender;
     uint64_t base;
-    struct msg_source_estimate *result;
+    struct msg_install_sender_estimate *result;
     struct view view; /* borrows the snapshot of the sender */
 };
 
@@ -45,7 +45,7 @@ static enum err measure_messages_from(struct estimate *estimate, uint64_t first,
     enum err err =
         store_get_message(view->store, view->snapshot, view->slot, view->channel, first, &view->scratch, &row);
     if (err != OK)
-        return source_fault(estimate->source, err, "messages", why);
+        return sender_fault(estimate->sender, err, "messages", why);
 
     /* The difference of two running totals gives the bytes without reading every message. The total in `row` includes
      * the message `first` itself, with the size that it had before any edit. Subtract that size to get the total before
@@ -69,14 +69,14 @@ static enum err measure_messages_from(struct estimate *estimate, uint64_t first,
 
     *ret_count = count;
     *ret_bytes = bytes;
-    return err == OK ? OK : source_fault(estimate->source, err, "deleted ranges", why);
+    return err == OK ? OK : sender_fault(estimate->sender, err, "deleted ranges", why);
 }
 
 /* Adds the rows of one channel to the estimates of a full install and of a delta. */
 static enum err add_channel(struct estimate *estimate, struct channel channel, const struct row_channel *row,
                             struct why *why)
 {
-    struct msg_source_estimate *result = estimate->result;
+    struct msg_install_sender_estimate *result = estimate->result;
     struct view *view = &estimate->view;
     enum err err = view_move_with_row(view, channel, row, why);
     if (err != OK)
@@ -96,7 +96,7 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     /* A delta sends the messages that were stored after the base. They begin at first_new_seq, which is 0 if there are
      * none. */
     uint64_t first_new_seq, unused_last_old_seq, count = 0, bytes = 0;
-    err = source_find_first_new(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first_new_seq,
+    err = sender_find_first_new(estimate->sender, view_rows(view), estimate->base, MSG_SEQ_MAX, &first_new_seq,
                                 &unused_last_old_seq, why);
     if (err == OK && first_new_seq != 0)
         err = measure_messages_from(estimate, first_new_seq, &count, &bytes, why);
@@ -115,14 +115,14 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
 /* Adds all channels of the slot to both estimates. */
 static enum err add_channels(struct estimate *estimate, struct why *why)
 {
-    struct msg_source *source = estimate->source;
+    struct msg_install_sender *sender = estimate->sender;
     struct install_cursor after = {0}; /* used only to hold a copy of the last channel's name */
 
     /* Open a new iterator after every CHANNELS_PER_ITERATOR channels, so that none stays open for long. */
     uint32_t channels_read;
     enum err err = OK;
     do {
-        struct store_iter *iter = store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY,
+        struct store_iter *iter = store_iter_channels(sender->store, sender->snapshot, sender->slot, CHANNEL_TYPE_ANY,
                                                       /* prefix */ BYTES_NONE, cursor_channel(&after));
         channels_read = 0;
         while (err == OK && channels_read < CHANNELS_PER_ITERATOR && store_iter_next(iter)) {
@@ -134,7 +134,7 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
 
         enum err iter_err = store_iter_done(iter);
         if (err == OK && iter_err != OK)
-            err = source_fault(source, iter_err, "channels", why);
+            err = sender_fault(sender, iter_err, "channels", why);
     } while (err == OK && channels_read == CHANNELS_PER_ITERATOR);
     return err;
 }
@@ -143,13 +143,13 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
  * and about one deleted range for each range of seqs in them. */
 static enum err add_records(struct estimate *estimate, struct why *why)
 {
-    struct msg_source *source = estimate->source;
-    struct msg_source_estimate *result = estimate->result;
-    add_rows(&result->full_bytes, &result->full_rows, source->state.delete_records, RECORD_BYTES);
+    struct msg_install_sender *sender = estimate->sender;
+    struct msg_install_sender_estimate *result = estimate->result;
+    add_rows(&result->full_bytes, &result->full_rows, sender->state.delete_records, RECORD_BYTES);
     if (!result->delta_possible)
         return OK;
 
-    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL,
+    struct store_iter *iter = store_iter_delete_log(sender->store, sender->snapshot, sender->slot, /* channel */ NULL,
                                                     estimate->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
@@ -159,14 +159,14 @@ static enum err add_records(struct estimate *estimate, struct why *why)
     }
 
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : source_fault(source, err, "delete log", why);
+    return err == OK ? OK : sender_fault(sender, err, "delete log", why);
 }
 
 /* Adds the dedup rows. A delta sends at most one for each of its messages, of which there are at most messages_max. */
 static void add_dedup(struct estimate *estimate, uint64_t messages_max)
 {
-    const struct slot_state *state = &estimate->source->state;
-    struct msg_source_estimate *result = estimate->result;
+    const struct slot_state *state = &estimate->sender->state;
+    struct msg_install_sender_estimate *result = estimate->result;
     uint64_t rows = 0;
     for (uint32_t i = 0; i < state->generations_count; i++)
         rows += state->generations[i].rows;
@@ -176,18 +176,19 @@ static void add_dedup(struct estimate *estimate, uint64_t messages_max)
         add_rows(&result->delta_bytes, &result->delta_rows, MIN(rows, messages_max), DEDUP_ROW_BYTES);
 }
 
-enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct msg_source_estimate *ret, struct why *why)
+enum err msg_install_sender_estimate(struct msg_install_sender *sender, uint64_t base,
+                                     struct msg_install_sender_estimate *ret, struct why *why)
 {
     /* Both kinds of install send the small rows that describe the whole slot, which take about VALUES_BYTES. */
-    struct msg_source_estimate result = {.full_bytes = VALUES_BYTES, .delta_bytes = VALUES_BYTES};
-    result.delta_possible = base >= source->first_base && base <= source->applied.index;
+    struct msg_install_sender_estimate result = {.full_bytes = VALUES_BYTES, .delta_bytes = VALUES_BYTES};
+    result.delta_possible = base >= sender->first_base && base <= sender->applied.index;
 
     /* One view serves for all channels: add_channel moves it to each in turn. `value` and `scratch` are its read
      * buffers. */
-    struct estimate estimate = {.source = source, .base = base, .result = &result};
-    estimate.view.store = source->store;
-    estimate.view.snapshot = source->snapshot;
-    estimate.view.slot = source->slot;
+    struct estimate estimate = {.sender = sender, .base = base, .result = &result};
+    estimate.view.store = sender->store;
+    estimate.view.snapshot = sender->snapshot;
+    estimate.view.slot = sender->slot;
     store_value_init(&estimate.view.value);
     store_value_init(&estimate.view.scratch);
 

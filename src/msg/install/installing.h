@@ -27,7 +27,7 @@ enum install_step {
     STEP_DONE
 };
 
-/* The parts in which a delta sends a changed channel, in order (source_delta.c). PART_DEDUP_ROW occurs only if a chunk
+/* The parts in which a delta sends a changed channel, in order (sender_delta.c). PART_DEDUP_ROW occurs only if a chunk
  * has ended between a message and its dedup row: it sends that row, and returns to PART_MESSAGES. */
 enum install_part { PART_DELETED_RANGES = 1, PART_MESSAGES, PART_DEDUP_ROW, PART_ROW, PART_DEDUP_SCAN, PART_END };
 
@@ -80,7 +80,7 @@ struct delta_changes {
     bool has_deleted_ranges; /* the channel has any, of whatever age */
 };
 
-struct msg_source {
+struct msg_install_sender {
     struct store *store;             /* borrowed */
     struct store_snapshot *snapshot; /* owned */
     uint32_t slot;
@@ -95,9 +95,9 @@ struct msg_source {
     struct buf key, row;      /* owned; the row that is being encoded */
 };
 
-/* The state of one call of msg_source_next, which fills a chunk. */
+/* The state of one call of msg_install_sender_next, which fills a chunk. */
 struct chunk_writer {
-    struct msg_source *source;
+    struct msg_install_sender *sender;
     struct install_cursor at;
     struct chunk_out *chunk;
     uint32_t max_rows;
@@ -107,25 +107,25 @@ struct chunk_writer {
 };
 
 /* Adds a row to the chunk. If it does not fit, returns false and sets is_full. */
-bool source_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value);
-/* Like source_add, for a row that is not encoded yet. */
-bool source_add_row(struct chunk_writer *writer, const struct store_row *row);
+bool sender_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value);
+/* Like sender_add, for a row that is not encoded yet. */
+bool sender_add_row(struct chunk_writer *writer, const struct store_row *row);
 /* Each of these adds the rows of one step (enum install_step) after the cursor writer->at, and moves the cursor
- * along. It returns when the step has no more rows, or the chunk is full. The last three are in source_delta.c. */
-MUST_USE enum err source_add_values(struct chunk_writer *writer, struct why *why);
-MUST_USE enum err source_add_messages(struct chunk_writer *writer, struct why *why);
-MUST_USE enum err source_add_records(struct chunk_writer *writer, struct why *why);
-MUST_USE enum err source_add_changes(struct chunk_writer *writer, struct why *why);
-MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct why *why);
+ * along. It returns when the step has no more rows, or the chunk is full. The last three are in sender_delta.c. */
+MUST_USE enum err sender_add_values(struct chunk_writer *writer, struct why *why);
+MUST_USE enum err sender_add_messages(struct chunk_writer *writer, struct why *why);
+MUST_USE enum err sender_add_records(struct chunk_writer *writer, struct why *why);
+MUST_USE enum err sender_add_changes(struct chunk_writer *writer, struct why *why);
+MUST_USE enum err sender_add_changed_users(struct chunk_writer *writer, struct why *why);
 /* Finds where the messages of a channel that were stored after the log index `base` begin. *ret_first_new_seq is the
  * seq of the first of them, and *ret_last_old_seq that of the last message stored up to `base`. Each is 0 if there is
  * no such message. last_seq: the channel's last seq if the caller knows it, which makes the first read cheaper;
  * otherwise MSG_SEQ_MAX. */
-MUST_USE enum err source_find_first_new(struct msg_source *source, struct channel_rows rows, uint64_t base,
+MUST_USE enum err sender_find_first_new(struct msg_install_sender *sender, struct channel_rows rows, uint64_t base,
                                         uint64_t last_seq, uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq,
                                         struct why *why);
 /* Describes in *why that the sender could not read `what`. Returns err, but ERR_CORRUPT in place of ERR_NOT_FOUND. */
-enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why);
+enum err sender_fault(const struct msg_install_sender *sender, enum err err, const char *what, struct why *why);
 
 /* ---- sink --------------------------------------------------------------------------------------- */
 /* The *tally*: the digest and the counts of the rows that the receiver has so far. At the end they must equal those of

@@ -60,14 +60,14 @@ static enum err remove_old_records(struct msg_sink *sink, struct floor floor, st
 static enum err remove_old_jobs(struct msg_sink *sink, uint64_t *from, uint64_t to, struct why *why)
 {
     struct arena arena;
-    const struct job_source source = {sink->store, NULL, sink->slot, &arena};
-    enum err err = jobs_limit_floor(source, *from, &to);
+    const struct job_lookup lookup = {sink->store, NULL, sink->slot, &arena};
+    enum err err = jobs_limit_floor(lookup, *from, &to);
     if (err != OK)
         return sink_fault(sink, err, "delete jobs", why);
 
     struct expired_jobs jobs;
     arena_init(&arena);
-    err = jobs_find_expired(source, *from, to, &jobs, why);
+    err = jobs_find_expired(lookup, *from, to, &jobs, why);
     if (err == OK)
         sink_digest_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs.removed));
     arena_done(&arena);
@@ -126,7 +126,7 @@ static enum err merge_generations(struct msg_sink *sink, struct bytes value, str
 
 /* Adds the removal of all user rows to the open batch, and subtracts them from the digest. *ret_has_removed must be
  * false at the call, and becomes true if there was a row. A delta cannot say which user rows the sender has removed. So
- * the receiver removes all, and the delta sends the remaining ones again (source_delta.c). */
+ * the receiver removes all, and the delta sends the remaining ones again (sender_delta.c). */
 static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
 {
     struct store_iter *iter = store_iter_user_channels(sink->store, NULL, sink->slot, /* from_uid */ BYTES_NONE,

@@ -27,10 +27,10 @@ enum { OTHERS_AFTER_CANCEL_MAX = 16 };
  *
  * The scan ends shortly after cancel_index, the log index at which the job was cancelled. Pass UINT64_MAX to scan to
  * the end of the delete log. */
-static enum err add_uncounted_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
+static enum err add_uncounted_deletes(struct job_lookup lookup, uint64_t cancel_index, struct msg_delete_job *item)
 {
     uint64_t counted_index = job_counted_index(item->log_index, item->last_index);
-    struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL,
+    struct store_iter *iter = store_iter_delete_log(lookup.store, lookup.snapshot, lookup.slot, /* channel */ NULL,
                                                     counted_index + 1, UINT64_MAX);
     for (uint32_t others_after_cancel = 0; others_after_cancel < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
@@ -57,7 +57,7 @@ static enum err add_uncounted_deletes(struct job_source source, uint64_t cancel_
 
     struct slot_state state;
     if (err == OK)
-        err = slot_read_state(source.store, source.snapshot, source.slot, &state, /* why */ NULL);
+        err = slot_read_state(lookup.store, lookup.snapshot, lookup.slot, &state, /* why */ NULL);
 
     /* Records up to the floor may be gone from the delete log. If the job began (item->log_index) below the floor, the
      * loop may have missed records that would have raised last_index. So raise last_index to the floor. */
@@ -98,17 +98,17 @@ enum { FIRST_DELETE_SEARCH_MAX = 64 };
  * job no longer has it; a bit in selection.withheld says that there was one. The job's delete records keep the id until
  * the channel is removed, so take it from the first of them. They have the job's id as their request_id. If none is
  * found, the field stays empty. */
-static enum err find_recorded_channel(struct job_source source, struct msg_delete_job *item)
+static enum err find_recorded_channel(struct job_lookup lookup, struct msg_delete_job *item)
 {
     if ((item->selection.withheld & SELECTION_CHANNEL_ID) == 0 || item->deletes == 0)
         return OK;
 
-    struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL,
+    struct store_iter *iter = store_iter_delete_log(lookup.store, lookup.snapshot, lookup.slot, /* channel */ NULL,
                                                     item->log_index + 1, item->last_index);
     for (uint32_t records_read = 0; records_read < FIRST_DELETE_SEARCH_MAX && store_iter_next(iter); records_read++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (bytes_is_equal(record->origin.request_id, item->job)) {
-            item->recorded_channel_id = arena_copy(source.arena, record->channel.id);
+            item->recorded_channel_id = arena_copy(lookup.arena, record->channel.id);
             break;
         }
     }
@@ -120,15 +120,15 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
 {
     struct row_delete_job row;
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    const struct job_source source = {msg->store, snapshot, slot, arena};
-    enum err err = jobs_read_one(source, log_index, &row, why);
+    const struct job_lookup lookup = {msg->store, snapshot, slot, arena};
+    enum err err = jobs_read_one(lookup, log_index, &row, why);
     if (err == OK && row.state != DELETE_JOB_RUNNING)
         err = why_set(why, ERR_NOT_FOUND, "the job has ended");
 
     if (err == OK) {
         *ret = item_from_row(slot, &row);
         if (counts_deletes)
-            err = add_uncounted_deletes(source, /* cancel_index: none */ UINT64_MAX, ret);
+            err = add_uncounted_deletes(lookup, /* cancel_index: none */ UINT64_MAX, ret);
         if (err != OK)
             why_set(why, err, "cannot read the delete log of slot %u", slot);
     }
@@ -181,13 +181,13 @@ static enum err ignore_recent_proofs(struct store *store, const struct store_sna
 
 /* A job that was found in an index, and may belong on the page. */
 struct page_candidate {
-    struct msg_job_place place;
+    struct msg_job_sort_key sort_key;
     uint64_t log_index;
 };
 
 /* The state of one query for a list of jobs. */
 struct job_page_search {
-    struct job_source source;
+    struct job_lookup lookup;
     const struct msg_jobs_query *query;
     struct msg_proven proven;
     struct floor floor;
@@ -218,7 +218,7 @@ static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_de
  * The item borrows the row's strings. The error of a failed read is stored in listing->describe_err. */
 static struct msg_delete_job describe_job(struct job_page_search *listing, const struct row_delete_job *row)
 {
-    struct msg_delete_job item = item_from_row(listing->source.slot, row);
+    struct msg_delete_job item = item_from_row(listing->lookup.slot, row);
     if (row->state != DELETE_JOB_RUNNING) {
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
@@ -229,7 +229,7 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
 
         /* is_confirmed needs the job's channel, to tell which consumers the job concerns. */
         if (listing->describe_err == OK)
-            listing->describe_err = find_recorded_channel(listing->source, &item);
+            listing->describe_err = find_recorded_channel(listing->lookup, &item);
         item.is_confirmed = is_confirmed(listing->query, &item);
     }
     return item;
@@ -241,7 +241,7 @@ static void add_item(struct job_page_search *listing, struct msg_delete_job item
     struct msg_delete_jobs *ret = listing->ret;
     if (ret->count == listing->capacity)
         listing->items =
-            arena_grow(listing->source.arena, listing->items, ret->count, &listing->capacity, sizeof(*listing->items));
+            arena_grow(listing->lookup.arena, listing->items, ret->count, &listing->capacity, sizeof(*listing->items));
     ret->items = listing->items;
     listing->items[ret->count++] = item;
 }
@@ -259,7 +259,7 @@ static enum err skip_damage(struct job_page_search *listing, enum err err)
 static enum err add_job_with_id(struct job_page_search *listing, struct bytes id)
 {
     struct job_rows found;
-    enum err err = jobs_find_id(listing->source, id, &found, /* why */ NULL);
+    enum err err = jobs_find_id(listing->lookup, id, &found, /* why */ NULL);
     if (err != OK || found.count == 0)
         return err;
     const struct row_delete_job *row = &found.rows[0]; /* the only one */
@@ -274,7 +274,7 @@ static enum err add_job_with_id(struct job_page_search *listing, struct bytes id
      * only a little past the cancellation (ended_index), to catch the deletes that were under way at that time. */
     bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && listing->query->ids_count > 1;
     if (err == OK && !delete_job_is_finished(row->state))
-        err = add_uncounted_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, &item);
+        err = add_uncounted_deletes(listing->lookup, stops_after_cancel ? row->ended_index : UINT64_MAX, &item);
     if (err == OK)
         add_item(listing, item);
     return err;
@@ -289,7 +289,7 @@ static enum err list_with_ids(struct job_page_search *listing)
         if (skip_damage(listing, err) != OK)
             return err;
         if (err != OK) {
-            struct bytes id = arena_copy(listing->source.arena, query->ids[i]);
+            struct bytes id = arena_copy(listing->lookup.arena, query->ids[i]);
             add_item(listing, (struct msg_delete_job){.job = id, .is_damaged = true});
         }
     }
@@ -299,7 +299,7 @@ static enum err list_with_ids(struct job_page_search *listing)
 static enum err list_running(struct job_page_search *listing)
 {
     struct job_rows found;
-    enum err err = jobs_find(listing->source, jobs_all_of(JOB_INDEX_RUNNING), &found, /* why */ NULL);
+    enum err err = jobs_find(listing->lookup, jobs_all_of(JOB_INDEX_RUNNING), &found, /* why */ NULL);
     for (uint32_t i = 0; err == OK && i < found.count; i++)
         add_item(listing, describe_job(listing, &found.rows[i]));
     return err;
@@ -337,12 +337,13 @@ static bool end_page_if_full(struct job_page_search *listing)
 }
 
 /* Adds a job to the page if it belongs to the list. In any case, the next page continues below its sort key. */
-static void add_job_if_listed(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
+static void add_job_if_listed(struct job_page_search *listing, struct row_delete_job row,
+                              struct msg_job_sort_key sort_key)
 {
     listing->examined_count++;
-    listing->ret->last = place;
+    listing->ret->last = sort_key;
     if (belongs_to_list(listing, &row)) {
-        job_copy_strings(listing->source.arena, &row);
+        job_copy_strings(listing->lookup.arena, &row);
         add_item(listing, describe_job(listing, &row));
     }
 }
@@ -351,14 +352,14 @@ static void add_job_if_listed(struct job_page_search *listing, struct row_delete
  * `major` part: the log index at which the job began. query->below is where the previous page has ended. */
 static enum err list_newest(struct job_page_search *listing)
 {
-    struct job_source source = listing->source;
+    struct job_lookup lookup = listing->lookup;
     struct store_iter *iter =
-        store_iter_delete_jobs_before(source.store, source.snapshot, source.slot, listing->query->below.major);
+        store_iter_delete_jobs_before(lookup.store, lookup.snapshot, lookup.slot, listing->query->below.major);
     if (listing->query->skips_damaged)
         store_iter_skip_damaged(iter);
     while (store_iter_next(iter) && !end_page_if_full(listing)) {
         const struct row_delete_job *row = store_iter_delete_job(iter);
-        add_job_if_listed(listing, *row, (struct msg_job_place){row->log_index, 0});
+        add_job_if_listed(listing, *row, (struct msg_job_sort_key){row->log_index, 0});
     }
     return skip_damage(listing, store_iter_done(iter));
 }
@@ -368,8 +369,9 @@ static enum err list_newest(struct job_page_search *listing)
 static bool add_candidate(void *arg, const struct job_entry *entry)
 {
     struct job_page_search *listing = arg;
-    const struct page_candidate candidate = {.place = {entry->began_ms, entry->id_hash}, .log_index = entry->log_index};
-    if (msg_job_place_is_below(candidate.place, listing->query->below)) {
+    const struct page_candidate candidate = {.sort_key = {entry->began_ms, entry->id_hash},
+                                             .log_index = entry->log_index};
+    if (msg_job_sort_key_is_below(candidate.sort_key, listing->query->below)) {
         listing->candidates = alloc_grow(listing->candidates, listing->candidates_count, &listing->candidates_capacity,
                                          sizeof(candidate));
         listing->candidates[listing->candidates_count++] = candidate;
@@ -379,8 +381,8 @@ static bool add_candidate(void *arg, const struct job_entry *entry)
 
 static enum err add_candidates(struct job_page_search *listing, struct job_range range)
 {
-    struct job_source source = listing->source;
-    return store_visit_jobs(source.store, source.snapshot, source.slot, range, add_candidate, listing);
+    struct job_lookup lookup = listing->lookup;
+    return store_visit_jobs(lookup.store, lookup.snapshot, lookup.slot, range, add_candidate, listing);
 }
 
 /* Returns the log index up to which ended jobs of this purge scope need nothing more, so that the listing can skip
@@ -434,16 +436,17 @@ static enum err find_candidates(struct job_page_search *listing)
 
     /* Add the ended jobs that may not be settled yet. All jobs that ended up to settled_index are settled, so begin
      * after that log index. The callback also skips later erasures that are settled already. */
-    struct job_source source = listing->source;
+    struct job_lookup lookup = listing->lookup;
     struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
-    return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_settled_erasure, listing);
+    return store_visit_jobs(lookup.store, lookup.snapshot, lookup.slot, ended, add_unless_settled_erasure, listing);
 }
 
 /* The qsort comparator of struct page_candidate: the highest sort key comes first. */
 static int compare_highest_first(const void *a, const void *b)
 {
     const struct page_candidate *one = a, *other = b;
-    return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
+    return msg_job_sort_key_is_below(one->sort_key, other->sort_key) -
+           msg_job_sort_key_is_below(other->sort_key, one->sort_key);
 }
 
 /* Fills one page of a list of jobs whose work is not complete everywhere, such as the jobs that some replica has not
@@ -451,7 +454,7 @@ static int compare_highest_first(const void *a, const void *b)
  * indexes of the store. So collect and sort all candidates first, and then read their rows until the page is full. */
 static enum err list_outstanding(struct job_page_search *listing)
 {
-    struct job_source source = listing->source;
+    struct job_lookup lookup = listing->lookup;
     struct store_value value;
     enum err err = find_candidates(listing);
     if (listing->candidates_count > 0)
@@ -466,9 +469,9 @@ static enum err list_outstanding(struct job_page_search *listing)
         if (end_page_if_full(listing))
             break;
 
-        err = store_get_delete_job(source.store, source.snapshot, source.slot, candidate->log_index, &value, &row);
+        err = store_get_delete_job(lookup.store, lookup.snapshot, lookup.slot, candidate->log_index, &value, &row);
         if (err == OK)
-            add_job_if_listed(listing, row, candidate->place);
+            add_job_if_listed(listing, row, candidate->sort_key);
         else /* a job that is in an index must have a row */
             err = skip_damage(listing, err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
     }
@@ -486,7 +489,7 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
     for (uint32_t i = 0; i < count; i++) {
         const struct page_candidate *candidate = &listing->candidates[backwards ? count - 1 - i : i];
         struct row_delete_job row;
-        enum err err = jobs_read_one(listing->source, candidate->log_index, &row, /* why */ NULL);
+        enum err err = jobs_read_one(listing->lookup, candidate->log_index, &row, /* why */ NULL);
         if (err != OK)
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err; /* a job that is in an index must have a row */
 
@@ -508,14 +511,14 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
  * (job_poll.c) keeps every job that began between them. */
 static enum err list_awaited(struct job_page_search *listing)
 {
-    struct job_source source = listing->source;
+    struct job_lookup lookup = listing->lookup;
 
     /* listing->proven says up to which log index the slot is purged. Set it back to where it was before the recent
      * proofs. A recently proven job then looks unpurged, so a search for unpurged jobs finds all awaited ones.
      * `.floor = 0` puts no limit on how far it is set back. */
     const struct msg_awaited_query whole_log = {
-        .slot = source.slot, .floor = 0, .max_index = UINT64_MAX, .recent = listing->query->recent};
-    enum err err = ignore_recent_proofs(source.store, source.snapshot, &whole_log, &listing->proven);
+        .slot = lookup.slot, .floor = 0, .max_index = UINT64_MAX, .recent = listing->query->recent};
+    enum err err = ignore_recent_proofs(lookup.store, lookup.snapshot, &whole_log, &listing->proven);
     if (err == OK)
         err = find_candidates(listing);
     if (listing->candidates_count > 0)
@@ -553,7 +556,7 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     struct msg_delete_jobs found = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct job_page_search listing = {
-        .source = {msg->store, snapshot, query->slot, arena}, .query = query, .ret = &found};
+        .lookup = {msg->store, snapshot, query->slot, arena}, .query = query, .ret = &found};
 
     enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
     if (err == OK)
@@ -616,7 +619,7 @@ enum err msg_list_blocks(struct msg *msg, uint32_t slot, struct bytes after, uin
 
 /* A walk over the ended jobs of a slot, in the order of their last change. */
 struct ended_walk {
-    struct job_source source;                                   /* without an arena */
+    struct job_lookup lookup;                                   /* without an arena */
     bool (*visit)(void *arg, const struct row_delete_job *row); /* returns false to stop */
     void *arg;
     struct store_value value;
@@ -628,9 +631,9 @@ struct ended_walk {
 static bool read_and_visit_ended(void *arg, const struct job_entry *entry)
 {
     struct ended_walk *walk = arg;
-    struct job_source source = walk->source;
+    struct job_lookup lookup = walk->lookup;
     struct row_delete_job row;
-    walk->err = store_get_delete_job(source.store, source.snapshot, source.slot, entry->log_index, &walk->value, &row);
+    walk->err = store_get_delete_job(lookup.store, lookup.snapshot, lookup.slot, entry->log_index, &walk->value, &row);
     return walk->err == OK && walk->visit(walk->arg, &row);
 }
 
@@ -638,7 +641,7 @@ static bool read_and_visit_ended(void *arg, const struct job_entry *entry)
 static enum err walk_ended(struct ended_walk walk, uint64_t changed_after)
 {
     store_value_init(&walk.value);
-    enum err err = store_visit_jobs(walk.source.store, walk.source.snapshot, walk.source.slot,
+    enum err err = store_visit_jobs(walk.lookup.store, walk.lookup.snapshot, walk.lookup.slot,
                                     jobs_changed_after(changed_after), read_and_visit_ended, &walk);
     store_value_done(&walk.value);
     if (err == OK)
@@ -829,7 +832,7 @@ static bool stop_at_first_job(void *arg, const struct row_delete_job *row)
 
 /* Finds the first log entry above proven_index that needs a proof. Two kinds of entries need one: a delete, and an
  * entry that ends a job or changes an ended job. Sets ret->index to its log index, or to 0 if there is none. */
-static enum err find_first_unproven(struct job_source source, struct floor floor, uint64_t proven_index,
+static enum err find_first_unproven(struct job_lookup lookup, struct floor floor, uint64_t proven_index,
                                     struct first_unproven *ret)
 {
     *ret = (struct first_unproven){.proven_index = proven_index};
@@ -837,7 +840,7 @@ static enum err find_first_unproven(struct job_source source, struct floor floor
         return OK; /* no entry is above it, and the + 1 below would overflow */
 
     /* First look at the ended jobs. If one has changed above proven_index, stop_at_first_job sets ret->index. */
-    enum err err = walk_ended((struct ended_walk){source, stop_at_first_job, .arg = ret}, proven_index);
+    enum err err = walk_ended((struct ended_walk){lookup, stop_at_first_job, .arg = ret}, proven_index);
     if (err != OK)
         return err;
 
@@ -845,7 +848,7 @@ static enum err find_first_unproven(struct job_source source, struct floor floor
     uint64_t last_index = ret->index != 0 ? ret->index : UINT64_MAX;
     uint64_t first_index = floor_skip_removed(floor, proven_index) + 1;
     struct store_iter *iter =
-        store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, first_index, last_index);
+        store_iter_delete_log(lookup.store, lookup.snapshot, lookup.slot, /* channel */ NULL, first_index, last_index);
     if (store_iter_next(iter))
         ret->index = store_iter_number(iter); /* the record's log index */
     return store_iter_done(iter);
@@ -856,11 +859,11 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     struct first_unproven unapplied = {0}, unpurged = {0};
     struct slot_state state = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
-    const struct job_source source = {msg->store, snapshot, slot, .arena = NULL};
+    const struct job_lookup lookup = {msg->store, snapshot, slot, .arena = NULL};
 
     enum err err = slot_read_state(msg->store, snapshot, slot, &state, /* why */ NULL);
     if (err == OK)
-        err = find_first_unproven(source, state.floor, state.proven.applied, &unapplied);
+        err = find_first_unproven(lookup, state.floor, state.proven.applied, &unapplied);
 
     /* Normally the delete log shows the first unpurged delete. But its record may already be gone. Say the purge is
      * proven up to entry 40, and the records up to entry 50 (the floor) were removed. Any of the entries 41 to 50 may
@@ -868,7 +871,7 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     if (state.floor.index > state.proven.purged)
         unpurged.index = state.proven.purged + 1;
     else if (err == OK)
-        err = find_first_unproven(source, state.floor, state.proven.purged, &unpurged);
+        err = find_first_unproven(lookup, state.floor, state.proven.purged, &unpurged);
     store_snapshot_free(msg->store, snapshot);
 
     /* The slot has been asked to purge the erasures up to erase_index. If the proof has not got that far, report the

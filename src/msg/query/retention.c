@@ -803,8 +803,8 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
 
 /* For the dry run of lifting a hold: counts in lift->ret the messages of the view's channel that its limits and ttls
  * would then delete. The channel row must be loaded. A channel with many ttl rows takes several queries. `resume` is
- * all zeros in the first of them, and afterwards the ttl_place that the previous query has returned. */
-static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_rows, struct msg_ttl_place resume,
+ * all zeros in the first of them, and afterwards the ttl_sort_key that the previous query has returned. */
+static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_rows, struct msg_ttl_sort_key resume,
                                      struct why *why)
 {
     struct view *view = lift->view;
@@ -848,8 +848,8 @@ static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_
      * complete). */
     if (messages > 0 && !resume.is_counted)
         counts->channels++;
-    counts->ttl_place =
-        (struct msg_ttl_place){.from_ms = expired.resume_from_ms, .is_counted = resume.is_counted || messages > 0};
+    counts->ttl_sort_key =
+        (struct msg_ttl_sort_key){.from_ms = expired.resume_from_ms, .is_counted = resume.is_counted || messages > 0};
     return err;
 }
 
@@ -857,7 +857,7 @@ static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_
  *
  * One query does a limited amount of work. It stops after SCAN_CHECKS_MAX channels, or in the middle of a channel that
  * has too many ttl rows. So that the next query can continue, ret->next (empty on entry) is then set to the last
- * channel examined, and ret->ttl_place says where the unread ttl rows of that channel begin. */
+ * channel examined, and ret->ttl_sort_key says where the unread ttl rows of that channel begin. */
 static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
 {
     struct view *view = lift->view;
@@ -879,9 +879,9 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
         view->channel = store_iter_channel(iter);
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
-        err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next_with_ttls), (struct msg_ttl_place){0},
-                                   why);
-        bool has_stopped_in_channel = ret->ttl_place.from_ms != 0;
+        err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next_with_ttls),
+                                   (struct msg_ttl_sort_key){0}, why);
+        bool has_stopped_in_channel = ret->ttl_sort_key.from_ms != 0;
         if (channels_read == SCAN_CHECKS_MAX || has_stopped_in_channel)
             ret->next = (struct channel){view->channel.type, arena_copy(lift->arena, view->channel.id)};
     }
@@ -893,8 +893,8 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
 }
 
 /* Counts the messages that would be deleted if the legal hold named query->hold_to_lift were removed. One query counts
- * only a part of the slot. It returns the position where it stopped in ret->next (a channel) and ret->ttl_place (a
- * sort key in that channel's ttl rows). The next query passes these as query->after and query->ttl_place. */
+ * only a part of the slot. It returns the position where it stopped in ret->next (a channel) and ret->ttl_sort_key (a
+ * sort key in that channel's ttl rows). The next query passes these as query->after and query->ttl_sort_key. */
 static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                              struct msg_rules *ret, struct why *why)
 {
@@ -910,16 +910,17 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
                               .ret = ret,
                               .filter = hold_filter(&holds->items[hold_index]),
                               .other_holds = holds_without(holds, hold_index, arena)};
-    bool resumes_channel = query->ttl_place.from_ms != 0 && query->after.id.len > 0;
+    bool resumes_channel = query->ttl_sort_key.from_ms != 0 && query->after.id.len > 0;
     if (!resumes_channel)
         return count_lifted_channels(&lift, why);
 
     /* The previous query stopped in the middle of a channel. Continue with only that channel, so ret->next stays the
-     * same. count_lifted_channel records in ret->ttl_place whether the channel is now finished. */
+     * same. count_lifted_channel records in ret->ttl_sort_key whether the channel is now finished. */
     ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
     enum err err = view_move_to_channel(view, query->after, why);
-    return err == OK && view->exists ? count_lifted_channel(&lift, /* may_have_ttl_rows */ true, query->ttl_place, why)
-                                     : err;
+    return err == OK && view->exists
+               ? count_lifted_channel(&lift, /* may_have_ttl_rows */ true, query->ttl_sort_key, why)
+               : err;
 }
 
 enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query, struct arena *arena,

@@ -61,9 +61,9 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
     if (leader != 0 && leader != call->priv.node_to_avoid && send_read(group, call, leader))
         return true;
 
-    const struct members_place *place = &group->place;
-    for (uint8_t i = 0; i < place->count; i++) {
-        node_id id = place->ids[i];
+    const struct members_replica_set *replica_set = &group->replica_set;
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        node_id id = replica_set->ids[i];
         if (id == node->options.id || id == leader || id == call->priv.node_to_avoid)
             continue;
 
@@ -194,7 +194,7 @@ void query_tick(struct node *node)
 
         /* Asking the only replica again would just add to its queue. */
         struct group *group = node_group(node, call->slot);
-        bool asks_only_replica = group->place.count == 1 && group->place.ids[0] == call->priv.forwarded_to;
+        bool asks_only_replica = group->replica_set.count == 1 && group->replica_set.ids[0] == call->priv.forwarded_to;
         bool is_overdue = node->now_ms - call->priv.asked_ms >= NODE_QUERY_PATIENCE_MS;
         if (is_overdue && call->priv.hops < QUERY_HOPS_MAX && !asks_only_replica)
             query_ask_another(group, call, "it did not answer");
@@ -311,7 +311,7 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
 
 /* A read that this node carries out for another node, which has sent the request with this id. */
 struct remote_read {
-    struct node_background_job job;
+    struct node_background_task task;
     struct list waiting_link; /* in calls->queries_waiting */
     struct node_call call;
     struct node *node;
@@ -453,9 +453,9 @@ static bool answer_on_loop(struct remote_read *remote)
 }
 
 /* Answers all queries of a forwarded read from this node's store. Thread: background */
-static void remote_read_run(struct node_background_job *job)
+static void remote_read_run(struct node_background_task *task)
 {
-    struct remote_read *remote = CONTAINER_OF(job, struct remote_read, job);
+    struct remote_read *remote = CONTAINER_OF(task, struct remote_read, task);
     const struct node_call *call = &remote->call;
 
     /* The task may have waited for a read thread so long that the other node has given up. */
@@ -471,9 +471,9 @@ static void remote_read_run(struct node_background_job *job)
 }
 
 /* Called on the loop when the answers are ready: sends the response, and frees the read. */
-static void remote_read_send_answers(struct node_background_job *job)
+static void remote_read_send_answers(struct node_background_task *task)
 {
-    struct remote_read *remote = CONTAINER_OF(job, struct remote_read, job);
+    struct remote_read *remote = CONTAINER_OF(task, struct remote_read, task);
     STAT_ADD(remote->node, reads_for_others_total, remote->err == OK);
     remote_read_respond(remote, buf_bytes(&remote->encoded));
 }
@@ -481,7 +481,7 @@ static void remote_read_send_answers(struct node_background_job *job)
 void query_start_waiting(struct node *node)
 {
     struct calls *calls = node->calls;
-    uint32_t reading_max = background_read_lanes(node) / 2;
+    uint32_t reading_max = background_read_workers(node) / 2;
     LIST_EACH (item, &calls->queries_waiting) {
         struct remote_read *remote = CONTAINER_OF(item, struct remote_read, waiting_link);
         if (calls->queries_reading >= reading_max)
@@ -492,7 +492,7 @@ void query_start_waiting(struct node *node)
 
         list_remove(item);
         calls->queries_reading++;
-        background_submit(node, &remote->job);
+        background_submit(node, &remote->task);
     }
 }
 
@@ -502,18 +502,18 @@ void query_free_waiting(struct node *node)
         remote_read_free(CONTAINER_OF(item, struct remote_read, waiting_link));
 }
 
-static void remote_read_done(struct node_background_job *job)
+static void remote_read_done(struct node_background_task *task)
 {
-    struct node *node = job->node;
-    remote_read_send_answers(job);
+    struct node *node = task->node;
+    remote_read_send_answers(task);
     node->calls->queries_reading--;
     query_start_waiting(node);
 }
 
 /* Called instead of remote_read_done if the node stops first: frees the read without a response. */
-static void remote_read_forget(struct node_background_job *job)
+static void remote_read_forget(struct node_background_task *task)
 {
-    remote_read_free(CONTAINER_OF(job, struct remote_read, job));
+    remote_read_free(CONTAINER_OF(task, struct remote_read, task));
 }
 
 /* Answers a read that another node has forwarded here. `call` has just ended. Its task was to wait until this node's
@@ -532,12 +532,12 @@ static void on_read_call_done(struct node_call *call, void *arg)
 
     /* A short read is done at once. A longer read would block the loop, so it goes to a read thread. */
     if (answer_on_loop(remote)) {
-        remote_read_send_answers(&remote->job);
+        remote_read_send_answers(&remote->task);
         return;
     }
 
-    remote->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_READ, .run = remote_read_run, .done = remote_read_done, .forget = remote_read_forget};
+    remote->task = (struct node_background_task){
+        .worker = NODE_BACKGROUND_READ, .run = remote_read_run, .done = remote_read_done, .forget = remote_read_forget};
     list_append(&remote->node->calls->queries_waiting, &remote->waiting_link);
     query_start_waiting(remote->node);
 }

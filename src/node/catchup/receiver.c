@@ -49,7 +49,7 @@ enum sink_kind { SINK_BEGIN, SINK_RESUME, SINK_ROWS, SINK_FINISH, SINK_REMOVE };
 /* A chunk of a delta is merged with rows that are already stored. This task, on a read thread, loads some of those
  * rows into the cache: they are split into `shares` parts, and it reads part number `share`. */
 struct chunk_prefetch {
-    struct node_background_job job;
+    struct node_background_task task;
     struct list link;   /* in op->prefetches */
     struct sink_op *op; /* NULL: the op has been freed */
     struct blob *body;  /* owned */
@@ -428,18 +428,18 @@ static void receiver_try_finish(struct group *group)
 
 /* Loads one share of the stored rows that a delta chunk needs into the cache (prefetch_for_delta). Thread:
  * background */
-static void prefetch_run(struct node_background_job *job)
+static void prefetch_run(struct node_background_task *task)
 {
-    const struct chunk_prefetch *prefetch = CONTAINER_OF(job, struct chunk_prefetch, job);
+    const struct chunk_prefetch *prefetch = CONTAINER_OF(task, struct chunk_prefetch, task);
     struct chunk chunk;
     if (chunk_decode(blob_bytes(prefetch->body), &chunk, /* why */ NULL) == OK)
-        msg_sink_read_ahead(job->node->msg, &chunk.rows, prefetch->share, prefetch->shares);
+        msg_sink_read_ahead(task->node->msg, &chunk.rows, prefetch->share, prefetch->shares);
 }
 
 /* Called on the event loop when one task of prefetch_for_delta has ended, or is dropped. Frees the task. */
-static void prefetch_done(struct node_background_job *job)
+static void prefetch_done(struct node_background_task *task)
 {
-    struct chunk_prefetch *prefetch = CONTAINER_OF(job, struct chunk_prefetch, job);
+    struct chunk_prefetch *prefetch = CONTAINER_OF(task, struct chunk_prefetch, task);
 
     /* The op is held back from the disk thread until the last of its tasks has ended. */
     list_remove(&prefetch->link);
@@ -457,15 +457,17 @@ static void prefetch_for_delta(struct sink_op *op, uint32_t rows_count)
     uint32_t shares = MIN(rows_count, (uint32_t)NODE_CHUNK_SHARES);
     for (uint32_t i = 0; i < shares; i++) {
         struct chunk_prefetch *prefetch = alloc(sizeof(*prefetch));
-        *prefetch = (struct chunk_prefetch){
-            .job = {.lane = NODE_BACKGROUND_READ, .run = prefetch_run, .done = prefetch_done, .forget = prefetch_done},
-            .op = op,
-            .body = blob_ref(op->body),
-            .share = i,
-            .shares = shares};
+        *prefetch = (struct chunk_prefetch){.task = {.worker = NODE_BACKGROUND_READ,
+                                                     .run = prefetch_run,
+                                                     .done = prefetch_done,
+                                                     .forget = prefetch_done},
+                                            .op = op,
+                                            .body = blob_ref(op->body),
+                                            .share = i,
+                                            .shares = shares};
         list_append(&op->prefetches, &prefetch->link);
         op->task.is_held = true;
-        background_submit(op->group->node, &prefetch->job);
+        background_submit(op->group->node, &prefetch->task);
     }
 }
 
@@ -774,17 +776,17 @@ void receiver_queue_final_batch(struct group *group, const struct raft_update *u
     struct raftlog_state hard = {update->term, update->vote, update->commit};
     store_put_hard_state(final_batch, group->slot, &hard);
 
-    /* The batch that all slots share (disk_batch) may already hold an older hard state of this slot. The disk thread
+    /* The batch that all slots share (disk_write_batch) may already hold an older hard state of this slot. The disk thread
      * writes the shared batch after the final batch, so the older state would win. To prevent that, add the new state
      * to the shared batch too. */
-    store_put_hard_state(disk_batch(node), group->slot, &hard);
+    store_put_hard_state(disk_write_batch(node), group->slot, &hard);
 
     /* The Raft core has already lifted any quarantine if this is a full install, but not if it is a delta. If there is
      * no quarantine now, delete its stored mark. Again use both batches, because the shared one may hold an earlier
      * write of the mark. */
     if (!group_is_quarantined(group)) {
         store_put_slot_value(final_batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
-        store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
+        store_put_slot_value(disk_write_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     }
 
     /* A slot is flagged as suspect at startup if its log may have lost entries. A full install makes up for any such

@@ -51,11 +51,11 @@ struct session {
     bool is_full_ordered;          /* the Raft core demands a full install, see sender_order_install */
     struct raft_install install;
 
-    bool is_job_running; /* while set, the background thread owns the fields from job to why */
-    struct node_background_job job;
-    struct msg_source *reader; /* owned */
-    struct msg_source_info info;
-    struct msg_source_estimate estimate;
+    bool is_task_running; /* while set, the background thread owns the fields from task to why */
+    struct node_background_task task;
+    struct msg_install_sender *reader; /* owned */
+    struct msg_install_sender_info info;
+    struct msg_install_sender_estimate estimate;
     struct buf cursor;      /* where chunk next_chunk begins. The task only reads these two, so the loop may too */
     struct buf next_cursor; /* where chunk next_chunk ends */
     struct buf frame;       /* the chunk, encoded */
@@ -100,10 +100,10 @@ static enum node_catchup_mode session_mode(const struct session *session)
 
 static void session_free(struct session *session)
 {
-    assert(!session->is_job_running);
+    assert(!session->is_task_running);
     session->group->node->catchup->was_session_freed = true; /* sender_run can now start a waiting install */
     list_remove(&session->link);
-    msg_source_close(session->reader);
+    msg_install_sender_close(session->reader);
     buf_done(&session->cursor);
     buf_done(&session->next_cursor);
     buf_done(&session->frame);
@@ -116,7 +116,7 @@ static void session_close(struct session *session)
 {
     session->state = SESSION_ENDED;
     group_mark_stats_stale(session->group);
-    if (!session->is_job_running)
+    if (!session->is_task_running)
         session_free(session);
 }
 
@@ -273,19 +273,19 @@ static struct session *session_find(struct node *node, slot_id slot, node_id pee
 }
 
 /* Called instead of the task's `done` function if the node stops first. */
-static void session_task_dropped(struct node_background_job *job)
+static void session_task_dropped(struct node_background_task *task)
 {
-    struct session *session = CONTAINER_OF(job, struct session, job);
+    struct session *session = CONTAINER_OF(task, struct session, task);
 
     /* Only mark the task as ended. sender_free then frees the session. */
-    session->is_job_running = false;
+    session->is_task_running = false;
 }
 
 /* Chooses between a delta and a full install, from the estimate of their sizes, and records the reason for the
  * metrics. */
 static void choose_install_kind(struct session *session)
 {
-    const struct msg_source_estimate *estimate = &session->estimate;
+    const struct msg_install_sender_estimate *estimate = &session->estimate;
     session->install.kind = RAFT_FULL;
     if (session->is_full_ordered)
         return; /* take_snapshot_done sets the reason */
@@ -303,26 +303,27 @@ static void choose_install_kind(struct session *session)
 
 /* The first task of a session: takes the snapshot, and chooses the kind of install. Leaves the result in
  * session->err. Thread: background */
-static void take_snapshot_run(struct node_background_job *job)
+static void take_snapshot_run(struct node_background_task *task)
 {
-    struct session *session = CONTAINER_OF(job, struct session, job);
+    struct session *session = CONTAINER_OF(task, struct session, task);
     assert(session->reader == NULL);
-    struct msg *msg = job->node->msg;
-    session->err = msg_source_open(msg, session->group->slot, &session->reader, &session->why);
+    struct msg *msg = task->node->msg;
+    session->err = msg_install_sender_open(msg, session->group->slot, &session->reader, &session->why);
     if (session->err != OK)
         return;
 
     FAILPOINT("sender.open");
-    msg_source_info(session->reader, &session->info);
-    session->err = msg_source_estimate(session->reader, session->peer_applied_index, &session->estimate, &session->why);
+    msg_install_sender_info(session->reader, &session->info);
+    session->err =
+        msg_install_sender_estimate(session->reader, session->peer_applied_index, &session->estimate, &session->why);
     if (session->err != OK)
         return;
 
     choose_install_kind(session);
     bool is_delta = session->install.kind == RAFT_DELTA;
     session->install.base = is_delta ? session->peer_applied_index : 0; /* a delta has the changes after it */
-    session->err = msg_source_start(session->reader, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
-                                    session->install.base, &session->why);
+    session->err = msg_install_sender_start(session->reader, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
+                                            session->install.base, &session->why);
 }
 
 /* Sets the install's Raft configuration to the newest stored one at or before the target. It is committed, because
@@ -407,13 +408,13 @@ static void session_report_if_corrupt(struct session *session)
 
 /* Called when take_snapshot_run has ended. Offers the install to the peer. Closes the session instead if the snapshot
  * has failed, or if the session has ended or this node has lost its leadership meanwhile. */
-static void take_snapshot_done(struct node_background_job *job)
+static void take_snapshot_done(struct node_background_task *task)
 {
-    struct session *session = CONTAINER_OF(job, struct session, job);
+    struct session *session = CONTAINER_OF(task, struct session, task);
     struct group *group = session->group;
     struct node *node = group->node;
-    assert(session->is_job_running);
-    session->is_job_running = false;
+    assert(session->is_task_running);
+    session->is_task_running = false;
 
     /* Report an error. The session is closed below, even if the whole node has failed. */
     if (session->err == ERR_DISK_FAILED)
@@ -550,11 +551,11 @@ void sender_start_or_queue(struct group *group, const struct raft_need *need)
     list_init(&session->link);
     list_append(&node->catchup->sessions, &session->link);
 
-    session->job.run = take_snapshot_run;
-    session->job.done = take_snapshot_done;
-    session->job.forget = session_task_dropped;
-    session->is_job_running = true;
-    background_submit(node, &session->job);
+    session->task.run = take_snapshot_run;
+    session->task.done = take_snapshot_done;
+    session->task.forget = session_task_dropped;
+    session->is_task_running = true;
+    background_submit(node, &session->task);
 }
 
 enum err sender_order_install(struct group *group, node_id peer, enum node_catchup_reason reason)
@@ -572,25 +573,26 @@ enum err sender_order_install(struct group *group, node_id peer, enum node_catch
 
 /* Reads and encodes the chunk with the number session->next_chunk into session->frame. After the last chunk, also
  * prepares the END in session->end. Leaves the result in session->err. Thread: background */
-static void read_chunk_run(struct node_background_job *job)
+static void read_chunk_run(struct node_background_task *task)
 {
-    struct session *session = CONTAINER_OF(job, struct session, job);
+    struct session *session = CONTAINER_OF(task, struct session, task);
     assert(session->reader != NULL);
     struct chunk_out out;
     FAILPOINT("sender.chunk");
     chunk_out_init(&out, session->group->slot, session->install.session, session->term, session->next_chunk);
     buf_clear(&session->frame);
     buf_clear(&session->next_cursor);
-    session->err = msg_source_next(session->reader, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
-                                   /* max_bytes: the default */ 0, &out, &session->next_cursor, &session->has_read_all,
-                                   &session->why);
+    session->err = msg_install_sender_next(
+        session->reader, buf_bytes(&session->cursor), task->node->options.catchup_chunk_rows,
+        /* max_bytes: the default */ 0, &out, &session->next_cursor, &session->has_read_all, &session->why);
 
     if (session->err == OK) {
         session->frame_rows = out.head.rows.count;
         chunk_out_end(&out, buf_bytes(&session->next_cursor), &session->frame);
     }
     if (session->err == OK && session->has_read_all)
-        session->err = msg_source_end(session->reader, buf_bytes(&session->next_cursor), &session->end, &session->why);
+        session->err =
+            msg_install_sender_end(session->reader, buf_bytes(&session->next_cursor), &session->end, &session->why);
     chunk_out_done(&out);
     if (session->err == OK && FAILPOINT_FAILS("sender.failed"))
         session->err = why_set(&session->why, ERR_DISK_FAILED, "failed by failpoint");
@@ -600,12 +602,12 @@ static void start_next_chunk(struct session *session);
 
 /* Called when read_chunk_run has ended. Sends the chunk that it has read, and then starts to read the next one, or
  * sends END after the last. A read error fails the session, and a disk failure stops the node. */
-static void read_chunk_done(struct node_background_job *job)
+static void read_chunk_done(struct node_background_task *task)
 {
-    struct session *session = CONTAINER_OF(job, struct session, job);
+    struct session *session = CONTAINER_OF(task, struct session, task);
     struct node *node = session->group->node;
-    assert(session->is_job_running);
-    session->is_job_running = false;
+    assert(session->is_task_running);
+    session->is_task_running = false;
 
     /* The session was closed while the task ran, and could not be freed then. */
     if (session->state == SESSION_ENDED) {
@@ -654,7 +656,7 @@ static void read_chunk_done(struct node_background_job *job)
 static void start_next_chunk(struct session *session)
 {
     struct node *node = session->group->node;
-    if (session->is_job_running || session->state != SESSION_STREAMING)
+    if (session->is_task_running || session->state != SESSION_STREAMING)
         return;
 
     /* The peer has asked to continue at another chunk, for example at one that was lost. */
@@ -673,10 +675,10 @@ static void start_next_chunk(struct session *session)
     if (!is_allowed_by_peer || !is_within_rate)
         return; /* the next FETCH or sender_tick tries again */
 
-    session->job.run = read_chunk_run;
-    session->job.done = read_chunk_done;
-    session->is_job_running = true;
-    background_submit(node, &session->job);
+    session->task.run = read_chunk_run;
+    session->task.done = read_chunk_done;
+    session->is_task_running = true;
+    background_submit(node, &session->task);
 }
 
 /* Whether the link to the peer is still sending. On a slow link, a chunk can take longer than the peer waits before
@@ -708,7 +710,7 @@ static void session_handle_fetch(struct session *session, const struct chunk_fet
         return;
 
     /* The peer asks for the chunk after the last one, so it lacks only the END. */
-    bool has_sent_all = !session->is_job_running && session->has_read_all;
+    bool has_sent_all = !session->is_task_running && session->has_read_all;
     if (has_sent_all && fetch->number == session->next_chunk) {
         send_end(session);
         return;
@@ -716,7 +718,7 @@ static void session_handle_fetch(struct session *session, const struct chunk_fet
 
     /* The peer asks for the chunk that is being read. To begin again at each repeat would never finish a slow read. */
     bool is_next = fetch->number == session->next_chunk && bytes_is_equal(fetch->cursor, buf_bytes(&session->cursor));
-    if (is_next && session->is_job_running)
+    if (is_next && session->is_task_running)
         return;
 
     /* In three cases, the session must move to the peer's cursor before it reads on. start_next_chunk does the seek.

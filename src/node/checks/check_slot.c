@@ -36,8 +36,8 @@ struct replica_check {
     raft_term snapshot_term;
     uint64_t snapshot_ms; /* when the snapshot was taken */
 
-    bool is_reading; /* while set, the background thread owns the fields from job to pace */
-    struct node_background_job job;
+    bool is_reading; /* while set, the background thread owns the fields from task to pace */
+    struct node_background_task task;
     struct msg_check found;
     enum err err;
     struct why why;
@@ -93,9 +93,9 @@ static bool limit_rate(uint64_t bytes, void *arg)
 
 /* The background task of a check: reads all rows of the snapshot, and computes their digest. Leaves the result in
  * check->found and check->err. */
-static void read_rows_run(struct node_background_job *job)
+static void read_rows_run(struct node_background_task *task)
 {
-    struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
+    struct replica_check *check = CONTAINER_OF(task, struct replica_check, task);
     assert(check->snapshot != NULL);
     struct node *node = check->group->node;
     struct checks *checks = node->checks;
@@ -117,9 +117,9 @@ static void read_rows_run(struct node_background_job *job)
 }
 
 /* Called instead of read_rows_done if the node stops first. Marks the task as ended, so that the check can be freed. */
-static void read_rows_dropped(struct node_background_job *job)
+static void read_rows_dropped(struct node_background_task *task)
 {
-    struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
+    struct replica_check *check = CONTAINER_OF(task, struct replica_check, task);
     check->is_reading = false;
 }
 
@@ -170,9 +170,9 @@ static const char *find_fault(const struct replica_check *check)
 
 /* Called on the event loop when read_rows_run has ended. Records its result, raises an alarm if rows are damaged, and
  * answers the calls that wait for the result. After a disk failure it only stops the node, which ends the calls. */
-static void read_rows_done(struct node_background_job *job)
+static void read_rows_done(struct node_background_task *task)
 {
-    struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
+    struct replica_check *check = CONTAINER_OF(task, struct replica_check, task);
     struct group *group = check->group;
     struct node *node = group->node;
     assert(check->is_reading);
@@ -223,9 +223,9 @@ static void start_reading_if_wanted(struct replica_check *check)
         return;
     check->is_reading = true;
     atomic_store(&check->must_end, false);
-    check->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CHECK, .run = read_rows_run, .done = read_rows_done, .forget = read_rows_dropped};
-    background_submit(check->group->node, &check->job);
+    check->task = (struct node_background_task){
+        .worker = NODE_BACKGROUND_CHECK, .run = read_rows_run, .done = read_rows_done, .forget = read_rows_dropped};
+    background_submit(check->group->node, &check->task);
 }
 
 void check_adopt_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot)

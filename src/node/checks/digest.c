@@ -410,7 +410,7 @@ static void quarantine_member(struct group *group, struct member_record *record,
 static void quarantine_local_replica(struct group *group)
 {
     static const uint8_t mark = 1;
-    store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
+    store_put_slot_value(disk_write_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
     disk_want_sync(group->node);
 
     /* Tell the Raft core, which gives up any leadership, and stop the reads. */

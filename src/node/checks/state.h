@@ -24,7 +24,7 @@ struct checks {
     struct slot_checks *slots; /* owned */
 
     uint64_t proposed_count;   /* number of CHECK commands proposed since startup */
-    uint64_t cache_cleared_us; /* when a check last emptied the store's cache. Thread: background, lane CHECK */
+    uint64_t cache_cleared_us; /* when a check last emptied the store's cache. Thread: background, worker CHECK */
     uint32_t next_digest_slot; /* slot whose digest is compared next */
 };
 

@@ -10,14 +10,14 @@
 #include "node/state/node_state.h"
 
 struct background {
-    struct list waiting[NODE_BACKGROUND_READ + 1];              /* queued tasks, by worker; see queue_of */
-    struct node_background_job *running[NODE_BACKGROUND_LANES]; /* NULL: none */
-    uint64_t tick;                                              /* number of calls of background_tick_reads */
+    struct list waiting[NODE_BACKGROUND_READ + 1];                 /* queued tasks, by worker; see queue_of */
+    struct node_background_task *running[NODE_BACKGROUND_WORKERS]; /* NULL: none */
+    uint64_t tick;                                                 /* number of calls of background_tick_reads */
     struct read_progress {
         atomic_uint reads;           /* incremented by the thread when a read of the store begins and when it ends */
         unsigned seen_reads;         /* `reads` at the last tick */
         uint64_t last_progress_tick; /* when the worker's task began, or its last read ended */
-    } lanes[NODE_READ_LANES];
+    } workers[NODE_READ_WORKERS];
     struct watched_thread {
         struct read_progress progress;
         atomic_uint works_begun;   /* number of calls of node_watch_read_thread */
@@ -29,22 +29,22 @@ struct background {
 void background_new(struct node *node)
 {
     node->background = alloc_zero(sizeof(*node->background));
-    for (unsigned lane = 0; lane <= NODE_BACKGROUND_READ; lane++)
-        list_init(&node->background->waiting[lane]);
+    for (unsigned worker = 0; worker <= NODE_BACKGROUND_READ; worker++)
+        list_init(&node->background->waiting[worker]);
 }
 
 bool background_is_idle(const struct node *node)
 {
-    for (unsigned lane = 0; lane < NODE_BACKGROUND_LANES; lane++)
-        if (node->background->running[lane] != NULL)
+    for (unsigned worker = 0; worker < NODE_BACKGROUND_WORKERS; worker++)
+        if (node->background->running[worker] != NULL)
             return false;
     return true;
 }
 
-/* Returns the state of a read thread. lane must be at least NODE_BACKGROUND_READ. */
-static struct read_progress *progress_of_lane(const struct node *node, unsigned lane)
+/* Returns the state of a read thread. worker must be at least NODE_BACKGROUND_READ. */
+static struct read_progress *progress_of_worker(const struct node *node, unsigned worker)
 {
-    return &node->background->lanes[lane - NODE_BACKGROUND_READ];
+    return &node->background->workers[worker - NODE_BACKGROUND_READ];
 }
 
 void node_watch_read_thread(struct node *node, uint32_t number)
@@ -89,21 +89,21 @@ struct background_reads background_tick_reads(struct node *node)
 
     /* Find the longest time without progress (hung_ms) and the age of the oldest task (oldest_ms) in the read threads.
      * Queued tasks can be skipped: they are newer than the running ones. */
-    for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
-        const struct node_background_job *job = node->background->running[lane];
-        if (job == NULL)
+    for (unsigned worker = NODE_BACKGROUND_READ; worker < NODE_BACKGROUND_WORKERS; worker++) {
+        const struct node_background_task *task = node->background->running[worker];
+        if (task == NULL)
             continue;
 
         /* The store increments state->reads before and after each read. So if the value has changed since the last
          * tick, the worker does not hang. */
-        struct read_progress *state = progress_of_lane(node, lane);
+        struct read_progress *state = progress_of_worker(node, worker);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
         if (reads != state->seen_reads)
             state->last_progress_tick = tick;
         state->seen_reads = reads;
 
         ret.hung_ms = MAX((tick - state->last_progress_tick) * tick_ms, ret.hung_ms);
-        ret.oldest_ms = MAX((tick - job->submitted_tick) * tick_ms, ret.oldest_ms);
+        ret.oldest_ms = MAX((tick - task->submitted_tick) * tick_ms, ret.oldest_ms);
     }
 
     for (unsigned i = 0; i < NODE_READ_THREADS_MAX; i++)
@@ -112,107 +112,109 @@ struct background_reads background_tick_reads(struct node *node)
 }
 
 /* Returns the queue of a worker. All read threads share one queue. */
-static struct list *queue_of(struct node *node, enum node_background_lane lane)
+static struct list *queue_of(struct node *node, enum node_background_worker worker)
 {
-    return &node->background->waiting[MIN(lane, (enum node_background_lane)NODE_BACKGROUND_READ)];
+    return &node->background->waiting[MIN(worker, (enum node_background_worker)NODE_BACKGROUND_READ)];
 }
 
 /* Starts the first queued task on the worker, unless the worker is busy or its queue is empty. */
-static void start_next_job(struct node *node, enum node_background_lane lane)
+static void start_next_task(struct node *node, enum node_background_worker worker)
 {
-    struct list *item = list_first(queue_of(node, lane));
-    if (node->background->running[lane] != NULL || item == NULL)
+    struct list *item = list_first(queue_of(node, worker));
+    if (node->background->running[worker] != NULL || item == NULL)
         return;
 
     list_remove(item);
-    struct node_background_job *job = CONTAINER_OF(item, struct node_background_job, link);
+    struct node_background_task *task = CONTAINER_OF(item, struct node_background_task, link);
 
     /* Any read thread can take a task from the shared queue, so record which one did. */
-    job->lane = lane;
-    node->background->running[lane] = job;
-    if (lane >= NODE_BACKGROUND_READ)
-        progress_of_lane(node, lane)->last_progress_tick = node->background->tick; /* a hang is timed from now */
+    task->worker = worker;
+    node->background->running[worker] = task;
+    if (worker >= NODE_BACKGROUND_READ)
+        progress_of_worker(node, worker)->last_progress_tick = node->background->tick; /* a hang is timed from now */
 
-    node->world.background_submit(node->world.arg, job);
+    node->world.background_submit(node->world.arg, task);
 }
 
-enum node_background_lane node_background_lane(const struct node_background_job *job)
+enum node_background_worker node_background_worker(const struct node_background_task *task)
 {
-    return job->lane;
+    return task->worker;
 }
 
-uint32_t background_read_lanes(const struct node *node)
+uint32_t background_read_workers(const struct node *node)
 {
-    return MIN(node->options.read_threads_max, (uint32_t)NODE_READ_LANES);
+    return MIN(node->options.read_threads_max, (uint32_t)NODE_READ_WORKERS);
 }
 
-void background_submit(struct node *node, struct node_background_job *job)
+void background_submit(struct node *node, struct node_background_task *task)
 {
-    assert(job->lane < NODE_BACKGROUND_LANES);
-    assert(job->run != NULL && job->done != NULL && job->forget != NULL);
-    assert(job != node->background->running[job->lane]);
+    assert(task->worker < NODE_BACKGROUND_WORKERS);
+    assert(task->run != NULL && task->done != NULL && task->forget != NULL);
+    assert(task != node->background->running[task->worker]);
 
-    job->node = node;
-    job->submitted_tick = node->background->tick;
-    list_init(&job->link);
-    list_append(queue_of(node, job->lane), &job->link);
+    task->node = node;
+    task->submitted_tick = node->background->tick;
+    list_init(&task->link);
+    list_append(queue_of(node, task->worker), &task->link);
 
     /* The read threads share one queue. So for a read, search all of them for a free one, no matter which of them
-     * job->lane names. If all are busy, start_next_job does nothing, and the task stays queued. */
-    enum node_background_lane lane = MIN(job->lane, (enum node_background_lane)NODE_BACKGROUND_READ);
-    if (lane == NODE_BACKGROUND_READ)
-        while (lane + 1 < NODE_BACKGROUND_READ + background_read_lanes(node) && node->background->running[lane] != NULL)
-            lane++;
-    start_next_job(node, lane);
+     * task->worker names. If all are busy, start_next_task does nothing, and the task stays queued. */
+    enum node_background_worker worker = MIN(task->worker, (enum node_background_worker)NODE_BACKGROUND_READ);
+    if (worker == NODE_BACKGROUND_READ)
+        while (worker + 1 < NODE_BACKGROUND_READ + background_read_workers(node) &&
+               node->background->running[worker] != NULL)
+            worker++;
+    start_next_task(node, worker);
 }
 
-bool background_cancel(struct node_background_job *job)
+bool background_cancel(struct node_background_task *task)
 {
     /* A task leaves its queue when it starts, and its link is then empty. */
-    bool is_waiting = !list_is_empty(&job->link);
-    list_remove(&job->link);
+    bool is_waiting = !list_is_empty(&task->link);
+    list_remove(&task->link);
     return is_waiting;
 }
 
 void background_free(struct node *node)
 {
-    for (unsigned lane = 0; lane <= NODE_BACKGROUND_READ; lane++) {
-        struct list *list = &node->background->waiting[lane];
+    for (unsigned worker = 0; worker <= NODE_BACKGROUND_READ; worker++) {
+        struct list *list = &node->background->waiting[worker];
         for (struct list *item = list_first(list); item != NULL; item = list_first(list)) {
             list_remove(item);
-            struct node_background_job *job = CONTAINER_OF(item, struct node_background_job, link);
-            job->forget(job);
+            struct node_background_task *task = CONTAINER_OF(item, struct node_background_task, link);
+            task->forget(task);
         }
     }
     free(node->background);
 }
 
-void node_background_run(struct node_background_job *job)
+void node_background_run(struct node_background_task *task)
 {
     /* On a read thread, let the store count this thread's reads, so that background_tick_reads sees the task's
      * progress. */
-    store_count_reads(job->lane >= NODE_BACKGROUND_READ ? &progress_of_lane(job->node, job->lane)->reads : NULL);
-    job->run(job);
+    store_count_reads(task->worker >= NODE_BACKGROUND_READ ? &progress_of_worker(task->node, task->worker)->reads
+                                                           : NULL);
+    task->run(task);
     store_count_reads(NULL);
 }
 
-void node_background_done(struct node *node, struct node_background_job *job)
+void node_background_done(struct node *node, struct node_background_task *task)
 {
     ASSERT_THREAD(&node->loop);
-    enum node_background_lane lane = job->lane;
-    assert(job == node->background->running[lane]);
-    node->background->running[lane] = NULL;
+    enum node_background_worker worker = task->worker;
+    assert(task == node->background->running[worker]);
+    node->background->running[worker] = NULL;
 
     /* now_ms is the loop's cached time. Refresh it for `done`, because the loop may have been waiting. */
     node->now_ms = node_now_us(node) / 1000;
-    job->done(job);
-    start_next_job(node, lane);
+    task->done(task);
+    start_next_task(node, worker);
 }
 
-void node_background_abandon(struct node *node, struct node_background_job *job)
+void node_background_abandon(struct node *node, struct node_background_task *task)
 {
-    assert(job == node->background->running[job->lane]);
-    node->background->running[job->lane] = NULL;
+    assert(task == node->background->running[task->worker]);
+    node->background->running[task->worker] = NULL;
     node->is_failed = true;
-    job->forget(job);
+    task->forget(task);
 }

@@ -9,26 +9,26 @@
 #include "base/list.h"
 #include "node/driver.h"
 
-/* The owner embeds this struct in its own, and sets lane and the functions. */
-struct node_background_job {
+/* The owner embeds this struct in its own, and sets worker and the functions. */
+struct node_background_task {
     struct node *node;
     struct list link;
     uint64_t submitted_tick;
-    enum node_background_lane lane;
-    void (*run)(struct node_background_job *job);    /* Thread: background */
-    void (*done)(struct node_background_job *job);   /* called after run; may free the task */
-    void (*forget)(struct node_background_job *job); /* called instead of done if the node stops first */
+    enum node_background_worker worker;
+    void (*run)(struct node_background_task *task);    /* Thread: background */
+    void (*done)(struct node_background_task *task);   /* called after run; may free the task */
+    void (*forget)(struct node_background_task *task); /* called instead of done if the node stops first */
 };
 
 void background_new(struct node *node);
 void background_free(struct node *node); /* calls `forget` for each queued task */
 /* Returns how many of the read threads this node uses. */
-uint32_t background_read_lanes(const struct node *node);
-/* Queues the task for its worker, and starts it if the worker is free. The task must stay allocated until job->done is
- * called, or job->forget if the node stops first. */
-void background_submit(struct node *node, struct node_background_job *job);
+uint32_t background_read_workers(const struct node *node);
+/* Queues the task for its worker, and starts it if the worker is free. The task must stay allocated until task->done is
+ * called, or task->forget if the node stops first. */
+void background_submit(struct node *node, struct node_background_task *task);
 /* Removes a task from its queue without calling any of its functions. Returns false if the task has already started. */
-bool background_cancel(struct node_background_job *job);
+bool background_cancel(struct node_background_task *task);
 bool background_is_idle(const struct node *node);
 
 /* How long the read threads, and the threads of node_watch_read_thread, have been waiting for the disk. The times are

@@ -30,44 +30,44 @@
 #include "node/state/node_state.h"
 #include "sys/log.h"
 
-static bool job_has_part(const struct node_disk_job *job, enum node_disk_part part)
+static bool batch_has_part(const struct node_disk_batch *batch, enum node_disk_part part)
 {
     switch (part) {
     case NODE_DISK_INSTALL:
-        return job->has_install;
+        return batch->has_install;
     case NODE_DISK_APPLY:
-        return job->has_apply;
+        return batch->has_apply;
     case NODE_DISK_WRITE:
-        return job->has_write;
+        return batch->has_write;
     case NODE_DISK_UPKEEP:
-        return job->has_upkeep;
+        return batch->has_upkeep;
     case NODE_DISK_PARTS:
         break;
     }
     return false;
 }
 
-uint8_t disk_part_from(const struct node_disk_job *job, unsigned part)
+uint8_t disk_part_from(const struct node_disk_batch *batch, unsigned part)
 {
     assert(part <= NODE_DISK_PARTS);
-    while (part < NODE_DISK_PARTS && !job_has_part(job, part))
+    while (part < NODE_DISK_PARTS && !batch_has_part(batch, part))
         part++;
     return (uint8_t)part;
 }
 
-enum node_disk_part node_disk_next(const struct node_disk_job *job)
+enum node_disk_part node_disk_next(const struct node_disk_batch *batch)
 {
-    return job->part_to_run;
+    return batch->part_to_run;
 }
 
 /* ---- one batch ------------------------------------------------------------------------------ */
 
-static void job_init(struct node_disk_job *job, struct node *node)
+static void batch_init(struct node_disk_batch *batch, struct node *node)
 {
-    *job = (struct node_disk_job){.node = node, .part_to_run = NODE_DISK_PARTS};
-    list_init(&job->install_tasks);
-    list_init(&job->write_tasks);
-    job->write.batch = store_batch_new(node->store);
+    *batch = (struct node_disk_batch){.node = node, .part_to_run = NODE_DISK_PARTS};
+    list_init(&batch->install_tasks);
+    list_init(&batch->write_tasks);
+    batch->write.batch = store_batch_new(node->store);
 }
 
 void disk_apply_clear(struct node *node, struct disk_apply *apply)
@@ -92,11 +92,11 @@ void disk_write_clear(struct disk_write *write)
     write->since_ms = write->moved_slot_plus_1 = 0;
 }
 
-void disk_installed_clear(struct node_disk_job *job)
+void disk_installed_clear(struct node_disk_batch *batch)
 {
-    for (uint32_t i = 0; i < job->installed_count; i++)
-        store_batch_free(job->installed[i].batch);
-    job->installed_count = 0;
+    for (uint32_t i = 0; i < batch->installed_count; i++)
+        store_batch_free(batch->installed[i].batch);
+    batch->installed_count = 0;
 }
 
 /* Drops the tasks in the list without running them. Each task's `forget` callback returns it to its owner. */
@@ -119,14 +119,14 @@ static void apply_release(struct node *node, struct disk_apply *apply)
 }
 
 /* Frees all that the batch owns. Its tasks must have been dropped before (disk_forget_tasks). */
-static void job_release(struct node_disk_job *job)
+static void batch_release(struct node_disk_batch *batch)
 {
-    disk_installed_clear(job);
-    free(job->installed);
-    apply_release(job->node, &job->apply);
-    store_batch_free(job->write.batch);
-    free(job->write.tickets);
-    free(job->write.compactions);
+    disk_installed_clear(batch);
+    free(batch->installed);
+    apply_release(batch->node, &batch->apply);
+    store_batch_free(batch->write.batch);
+    free(batch->write.tickets);
+    free(batch->write.compactions);
 }
 
 void disk_new(struct node *node)
@@ -134,9 +134,9 @@ void disk_new(struct node *node)
     struct disk *disk = alloc_zero(sizeof(*disk));
     node->disk = disk;
 
-    job_init(&disk->jobs[0], node);
-    job_init(&disk->jobs[1], node);
-    disk->filling = &disk->jobs[0];
+    batch_init(&disk->batches[0], node);
+    batch_init(&disk->batches[1], node);
+    disk->filling = &disk->batches[0];
 
     disk->parked = alloc_array(node->groups_count, sizeof(*disk->parked));
     disk->upkeep_due = true; /* measure the free space at once */
@@ -144,17 +144,17 @@ void disk_new(struct node *node)
 
 void disk_forget_tasks(struct node *node)
 {
-    for (size_t i = 0; i < ARRAY_LEN(node->disk->jobs); i++) {
-        forget_tasks(&node->disk->jobs[i].install_tasks);
-        forget_tasks(&node->disk->jobs[i].write_tasks);
+    for (size_t i = 0; i < ARRAY_LEN(node->disk->batches); i++) {
+        forget_tasks(&node->disk->batches[i].install_tasks);
+        forget_tasks(&node->disk->batches[i].write_tasks);
     }
 }
 
 void disk_free(struct node *node)
 {
     assert(node->disk->in_flight == NULL);
-    job_release(&node->disk->jobs[0]);
-    job_release(&node->disk->jobs[1]);
+    batch_release(&node->disk->batches[0]);
+    batch_release(&node->disk->batches[1]);
     for (uint32_t i = 0; i < node->groups_count; i++)
         apply_release(node, &node->disk->parked[i]);
     free(node->disk->parked);
@@ -236,10 +236,10 @@ void disk_add_compaction(struct node *node, slot_id slot, raft_index to)
 void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *rows)
 {
     assert(rows != NULL);
-    struct node_disk_job *job = node->disk->filling;
-    job->installed =
-        alloc_grow(job->installed, job->installed_count, &job->installed_capacity, sizeof(struct disk_installed));
-    job->installed[job->installed_count++] = (struct disk_installed){slot, target, rows};
+    struct node_disk_batch *batch = node->disk->filling;
+    batch->installed =
+        alloc_grow(batch->installed, batch->installed_count, &batch->installed_capacity, sizeof(struct disk_installed));
+    batch->installed[batch->installed_count++] = (struct disk_installed){slot, target, rows};
 }
 
 void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task *task)
@@ -296,7 +296,7 @@ void disk_drop_tasks(struct group *group)
     }
 }
 
-struct store_batch *disk_batch(struct node *node)
+struct store_batch *disk_write_batch(struct node *node)
 {
     return schedule_write(node)->batch;
 }
@@ -330,7 +330,7 @@ void disk_want_upkeep(struct node *node)
     node->disk->upkeep_due = true;
 }
 
-bool disk_job_is_full(const struct node *node)
+bool disk_batch_is_full(const struct node *node)
 {
     return store_batch_bytes(node->disk->filling->write.batch) >= NODE_BATCH_SOFT_BYTES ||
            node->disk->filling->apply.bytes >= node->options.buffer_bytes;
@@ -404,10 +404,10 @@ void disk_resume(struct group *group)
 
 bool disk_uses_state_machine(const struct node *node)
 {
-    const struct node_disk_job *job = node->disk->in_flight;
+    const struct node_disk_batch *batch = node->disk->in_flight;
 
     /* The parts INSTALL and APPLY use the state machine, and so may the tasks of WRITE. */
-    return job != NULL && (job->part_to_report <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
+    return batch != NULL && (batch->part_to_report <= NODE_DISK_APPLY || !list_is_empty(&batch->write_tasks));
 }
 
 /* ---- submitting a batch --------------------------------------------------------------------- */
@@ -446,7 +446,7 @@ static struct disk_task *find_runnable_task(const struct list *tasks)
 }
 
 /* Returns whether the next batch has work that should begin now. */
-static bool next_job_is_due(const struct node *node)
+static bool next_batch_is_due(const struct node *node)
 {
     const struct disk *disk = node->disk;
     return disk->filling->apply.runs_count > 0 || find_runnable_task(&disk->filling->install_tasks) != NULL ||
@@ -455,7 +455,7 @@ static bool next_job_is_due(const struct node *node)
 
 bool disk_is_idle(const struct node *node)
 {
-    return node->disk->in_flight == NULL && !next_job_is_due(node);
+    return node->disk->in_flight == NULL && !next_batch_is_due(node);
 }
 
 /* Moves all tasks of from to the end of to, except `kept`, which may be NULL. */
@@ -472,50 +472,50 @@ static void move_tasks(struct list *from, struct list *to, const struct disk_tas
 void disk_hand_over(struct node *node)
 {
     struct disk *disk = node->disk;
-    if (disk->in_flight != NULL || node->is_failed || !next_job_is_due(node))
+    if (disk->in_flight != NULL || node->is_failed || !next_batch_is_due(node))
         return;
 
     /* The two batches alternate. The one that has just finished is empty, and is filled next. */
-    struct node_disk_job *job = disk->filling;
-    struct node_disk_job *next_job = job == &disk->jobs[0] ? &disk->jobs[1] : &disk->jobs[0];
-    assert(next_job->apply.runs_count == 0 && next_job->installed_count == 0);
-    assert(list_is_empty(&next_job->install_tasks) && list_is_empty(&next_job->write_tasks));
+    struct node_disk_batch *batch = disk->filling;
+    struct node_disk_batch *next_batch = batch == &disk->batches[0] ? &disk->batches[1] : &disk->batches[0];
+    assert(next_batch->apply.runs_count == 0 && next_batch->installed_count == 0);
+    assert(list_is_empty(&next_batch->install_tasks) && list_is_empty(&next_batch->write_tasks));
 
     /* A task that writes rows of an install takes milliseconds, during which the writes of all groups wait. So this
      * batch keeps at most one such task, and the others move to the next batch. */
-    const struct disk_task *kept = find_runnable_task(&job->install_tasks);
-    move_tasks(&job->install_tasks, &next_job->install_tasks, kept);
+    const struct disk_task *kept = find_runnable_task(&batch->install_tasks);
+    move_tasks(&batch->install_tasks, &next_batch->install_tasks, kept);
 
-    job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
-    job->has_apply = job->apply.runs_count > 0;
-    job->has_write = disk_write_is_due(node);
-    job->has_upkeep = disk->upkeep_due;
+    batch->has_install = !list_is_empty(&batch->install_tasks) || batch->installed_count > 0;
+    batch->has_apply = batch->apply.runs_count > 0;
+    batch->has_write = disk_write_is_due(node);
+    batch->has_upkeep = disk->upkeep_due;
 
-    /* job->installed lists the installs that this batch completes. Their rows need the sync of the part WRITE, which
+    /* batch->installed lists the installs that this batch completes. Their rows need the sync of the part WRITE, which
      * the caller of disk_add_installed must have requested. */
-    assert(job->has_write || job->installed_count == 0);
+    assert(batch->has_write || batch->installed_count == 0);
 
     /* Without the part WRITE, the batch may still have collected writes that are not urgent. Pass them and their tasks
      * on to the next batch, in exchange for its empty write batch. */
-    if (!job->has_write) {
-        struct disk_write write = job->write;
-        job->write = next_job->write;
-        next_job->write = write;
-        move_tasks(&job->write_tasks, &next_job->write_tasks, /* kept */ NULL);
+    if (!batch->has_write) {
+        struct disk_write write = batch->write;
+        batch->write = next_batch->write;
+        next_batch->write = write;
+        move_tasks(&batch->write_tasks, &next_batch->write_tasks, /* kept */ NULL);
     }
 
     disk->upkeep_due = false;
 
     /* Begin with the first part that the batch has. */
-    job->part_to_run = job->part_to_report = disk_part_from(job, NODE_DISK_INSTALL);
+    batch->part_to_run = batch->part_to_report = disk_part_from(batch, NODE_DISK_INSTALL);
 
-    disk->filling = next_job;
-    disk->in_flight = job;
+    disk->filling = next_batch;
+    disk->in_flight = batch;
     disk->in_flight_since_ms = node->now_ms;
     disk->progress_age_ms = disk->backlog_age_ms = 0;
-    disk->seen_job_reads = atomic_load_explicit(&disk->job_reads, memory_order_relaxed);
+    disk->seen_batch_reads = atomic_load_explicit(&disk->batch_reads, memory_order_relaxed);
     atomic_store_explicit(&disk->has_applied, false, memory_order_relaxed);
-    node->world.disk_submit(node->world.arg, job);
+    node->world.disk_submit(node->world.arg, batch);
 }
 
 /* ---- detecting a slow disk ------------------------------------------------------------------- */
@@ -719,27 +719,27 @@ static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
 }
 
 /* Stops the node and returns true if the running disk batch has made no progress for too long. */
-static bool fail_if_stuck(struct node *node, uint64_t job_age_ms)
+static bool fail_if_stuck(struct node *node, uint64_t batch_age_ms)
 {
     /* A batch that still applies entries or reads rows is not stuck, however long it takes. What clients have stored
      * decides the cost of both, and a restart would only have to repeat them. */
-    unsigned reads = atomic_load_explicit(&node->disk->job_reads, memory_order_relaxed);
-    bool has_read = reads != node->disk->seen_job_reads;
-    node->disk->seen_job_reads = reads;
+    unsigned reads = atomic_load_explicit(&node->disk->batch_reads, memory_order_relaxed);
+    bool has_read = reads != node->disk->seen_batch_reads;
+    node->disk->seen_batch_reads = reads;
     if (atomic_exchange_explicit(&node->disk->has_applied, false, memory_order_relaxed) || has_read)
-        node->disk->progress_age_ms = job_age_ms;
-    uint64_t waited_ms = job_age_ms - MIN(node->disk->progress_age_ms, job_age_ms); /* see disk_discount_pause */
+        node->disk->progress_age_ms = batch_age_ms;
+    uint64_t waited_ms = batch_age_ms - MIN(node->disk->progress_age_ms, batch_age_ms); /* see disk_discount_pause */
 
     /* A wait for a compaction is backpressure, which any client can cause on a healthy disk. Ask late, because the
      * question takes a lock that a hung thread might hold. */
     if (waited_ms > NODE_DISK_STUCK_MS / 2 && store_is_backlogged(node->store))
-        node->disk->backlog_age_ms = job_age_ms;
+        node->disk->backlog_age_ms = batch_age_ms;
 
     if (waited_ms > NODE_BACKLOG_STUCK_MS) {
         node_fail(node, ERR_DISK_FAILED, "a write has waited for a compaction for 15 minutes");
         return true;
     }
-    if (waited_ms > NODE_DISK_STUCK_MS && job_age_ms > node->disk->backlog_age_ms + NODE_DISK_STUCK_MS) {
+    if (waited_ms > NODE_DISK_STUCK_MS && batch_age_ms > node->disk->backlog_age_ms + NODE_DISK_STUCK_MS) {
         node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
         return true;
     }
@@ -748,20 +748,20 @@ static bool fail_if_stuck(struct node *node, uint64_t job_age_ms)
 
 void disk_watch(struct node *node)
 {
-    uint64_t job_age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
-    if (node->disk->in_flight != NULL && fail_if_stuck(node, job_age_ms))
+    uint64_t batch_age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
+    if (node->disk->in_flight != NULL && fail_if_stuck(node, batch_age_ms))
         return;
 
     struct background_reads reads = background_tick_reads(node);
 
     /* The disk hangs while the running disk batch or a single read takes too long. The node must not lead then. */
-    bool write_hangs = job_age_ms > NODE_DISK_SLOW_MS;
+    bool write_hangs = batch_age_ms > NODE_DISK_SLOW_MS;
     enum raft_may_lead may_lead_before = may_lead_now(node);
     node->disk->is_read_hanging = reads.hung_ms > NODE_READ_HUNG_MS;
     node->disk->is_hanging = write_hangs || node->disk->is_read_hanging;
 
     /* A hang raises the alarm, which ends only after some time without hangs. */
-    update_is_slow(node, write_hangs, write_hangs ? job_age_ms : reads.hung_ms);
+    update_is_slow(node, write_hangs, write_hangs ? batch_age_ms : reads.hung_ms);
 
     /* Reads can be too slow even if none hangs. Check whether other nodes read much faster, and whether a request has
      * waited too long. */

@@ -102,7 +102,7 @@ struct disk_task {
     void (*forget)(struct disk_task *task); /* called instead of done if the task is dropped or the node stops */
 };
 
-struct node_disk_job {
+struct node_disk_batch {
     struct node *node;
     struct disk_apply apply;
     struct disk_write write;
@@ -122,24 +122,24 @@ struct node_disk_job {
 
 /* node->disk */
 struct disk {
-    struct node_disk_job jobs[2];
-    struct node_disk_job *filling;   /* the next batch, which the loop is adding to */
-    struct node_disk_job *in_flight; /* the batch that the disk thread is running; NULL: none */
-    struct disk_apply *parked;       /* owned array, by slot: committed entries that wait for a prefetch */
+    struct node_disk_batch batches[2];
+    struct node_disk_batch *filling;   /* the next batch, which the loop is adding to */
+    struct node_disk_batch *in_flight; /* the batch that the disk thread is running; NULL: none */
+    struct disk_apply *parked;         /* owned array, by slot: committed entries that wait for a prefetch */
     /* When in_flight was submitted, when the disk last hung, and when reads were last late */
     uint64_t in_flight_since_ms, last_hang_ms, last_late_read_ms;
-    atomic_bool has_applied;  /* set by the disk thread after each entry that it applies; cleared by disk_watch */
-    atomic_uint job_reads;    /* store_count_reads of the disk batches */
-    unsigned seen_job_reads;  /* by disk_watch */
-    uint64_t progress_age_ms; /* the age of in_flight when disk_watch last saw it apply or read */
-    uint64_t backlog_age_ms;  /* likewise for store_is_backlogged */
-    bool is_hanging;          /* a write or a read is overdue now */
-    bool is_read_hanging;     /* a read is overdue now */
-    bool is_slow;             /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
-    bool upkeep_due;          /* the next batch must have the part UPKEEP */
-    bool has_late_read_alarm; /* slow_disk is raised because reads were late, or races were lost */
-    bool is_outrun;           /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
-    struct race {             /* see watch_race */
+    atomic_bool has_applied;   /* set by the disk thread after each entry that it applies; cleared by disk_watch */
+    atomic_uint batch_reads;   /* store_count_reads of the disk batches */
+    unsigned seen_batch_reads; /* by disk_watch */
+    uint64_t progress_age_ms;  /* the age of in_flight when disk_watch last saw it apply or read */
+    uint64_t backlog_age_ms;   /* likewise for store_is_backlogged */
+    bool is_hanging;           /* a write or a read is overdue now */
+    bool is_read_hanging;      /* a read is overdue now */
+    bool is_slow;              /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
+    bool upkeep_due;           /* the next batch must have the part UPKEEP */
+    bool has_late_read_alarm;  /* slow_disk is raised because reads were late, or races were lost */
+    bool is_outrun;            /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
+    struct race {              /* see watch_race */
         slot_id slot;
         raft_index index;    /* the entry; 0: no race is running */
         uint64_t age_ms;     /* how long the race has run, counted in ticks */
@@ -176,7 +176,7 @@ void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task
 void disk_drop_applies(struct group *group);
 void disk_drop_tasks(struct group *group);
 /* Returns the write batch of the next disk batch, and schedules its write. The caller must add a row. */
-struct store_batch *disk_batch(struct node *node);
+struct store_batch *disk_write_batch(struct node *node);
 void disk_want_sync(struct node *node);   /* makes the write due at once, instead of after NODE_LAZY_SYNC_MS */
 void disk_want_upkeep(struct node *node); /* schedules the part UPKEEP, which measures the free space */
 /* Writes the slot's log entries again at the end of the log, so that old log files can be deleted. One slot per
@@ -184,8 +184,8 @@ void disk_want_upkeep(struct node *node); /* schedules the part UPKEEP, which me
 void disk_move_log(struct node *node, slot_id slot);
 /* Starts a *renewal*: replaces the files of the Raft log, so that no removed entry stays on disk. */
 void disk_renew_log(struct node *node);
-void disk_continue_renewal(struct node *node);  /* requests the next step of the renewal */
-bool disk_job_is_full(const struct node *node); /* true: collect no more output of the cores */
+void disk_continue_renewal(struct node *node);    /* requests the next step of the renewal */
+bool disk_batch_is_full(const struct node *node); /* true: collect no more output of the cores */
 
 /* ---- parked entries: committed, but waiting for a prefetch (reads.h) ------------------------- */
 /* Called when the finished batch `from` has left some of the group's entries unapplied, because they need a disk read.
@@ -204,11 +204,11 @@ bool disk_uses_state_machine(const struct node *node);
 void disk_hand_over(struct node *node);
 bool disk_is_idle(const struct node *node); /* no batch is running, and no work is due */
 /* Returns the batch's first part at or after `part`, or NODE_DISK_PARTS if there is none. */
-uint8_t disk_part_from(const struct node_disk_job *job, unsigned part);
+uint8_t disk_part_from(const struct node_disk_batch *batch, unsigned part);
 /* Each disk_*_clear function empties one part of a finished batch, so that the batch can be filled again. */
 void disk_apply_clear(struct node *node, struct disk_apply *apply);
 void disk_write_clear(struct disk_write *write);
-void disk_installed_clear(struct node_disk_job *job);
+void disk_installed_clear(struct node_disk_batch *batch);
 
 /* ---- detecting a slow disk ------------------------------------------------------------------- */
 /* Checks how long writes and reads are taking. Raises or ends the alarm slow_disk, and tells the Raft cores if that

@@ -31,17 +31,17 @@ struct prefetch {
     reads_function *read;      /* if set, a read thread calls this function once, instead of the two steps */
     uint64_t arg;
     struct msg_missing missing; /* what step 1 has not found in memory */
-    struct list jobs;           /* struct read_job: queued or running */
+    struct list tasks;          /* struct read_task: queued or running */
     uint32_t rounds;            /* how often step 2 has run */
     bool is_held;               /* the caller that has started it has not released it yet */
     bool resumes_parked;        /* the group's parked entries (disk.h) are applied when this prefetch ends */
     struct why why;             /* the first error */
 };
 
-struct read_job {
-    struct node_background_job job;
+struct read_task {
+    struct node_background_task task;
     struct prefetch *prefetch;
-    struct list link;       /* in prefetch->jobs */
+    struct list link;       /* in prefetch->tasks */
     uint32_t share, shares; /* this task reads part `share` (from 0) of `shares` parts */
     enum err err;
     struct why why;
@@ -68,7 +68,7 @@ static struct prefetch *prefetch_new(struct group *group, raft_index index, stru
     prefetch->command = command == NULL ? NULL : blob_ref(command);
 
     list_init(&prefetch->awaiting_link);
-    list_init(&prefetch->jobs);
+    list_init(&prefetch->tasks);
     list_append(&reads->by_slot[group->slot], &prefetch->link);
     reads->prefetches_count++;
     return prefetch;
@@ -85,7 +85,7 @@ static void prefetch_free(struct prefetch *prefetch)
  * Frees the prefetch, unless a caller still holds it; prefetch_release frees it then. */
 static void prefetch_end(struct prefetch *prefetch)
 {
-    assert(list_is_empty(&prefetch->jobs));
+    assert(list_is_empty(&prefetch->tasks));
     list_remove(&prefetch->awaiting_link);
     list_remove(&prefetch->link);
     prefetch->group->node->reads->prefetches_count--;
@@ -108,7 +108,7 @@ enum err prefetch_result(const struct prefetch *prefetch, struct why *why)
     return has_ended(prefetch) ? prefetch->why.err : ERR_WOULD_WAIT;
 }
 
-static void read_job_free(struct read_job *read)
+static void read_task_free(struct read_task *read)
 {
     list_remove(&read->link);
     free(read);
@@ -129,12 +129,12 @@ void prefetch_release(struct prefetch *prefetch)
     /* Cancel the queued read tasks. Otherwise abandoned prefetches, each with its command, could pile up in memory
      * while the disk is slow. A running task cannot be cancelled: if one remains, the prefetch ends and is freed later,
      * when that task is done. */
-    LIST_EACH (item, &prefetch->jobs) {
-        struct read_job *read = CONTAINER_OF(item, struct read_job, link);
-        if (background_cancel(&read->job))
-            read_job_free(read);
+    LIST_EACH (item, &prefetch->tasks) {
+        struct read_task *read = CONTAINER_OF(item, struct read_task, link);
+        if (background_cancel(&read->task))
+            read_task_free(read);
     }
-    if (list_is_empty(&prefetch->jobs))
+    if (list_is_empty(&prefetch->tasks))
         prefetch_end(prefetch); /* also frees it */
 }
 
@@ -156,48 +156,48 @@ static enum err filter_read_error(struct node *node, enum err err)
 
 /* Runs step 2 on a read thread: reads rows from disk, so that they are in the store's cache when the loop needs them.
  * Which rows these are depends on the function that has started the prefetch. */
-static void read_job_run(struct node_background_job *job)
+static void read_task_run(struct node_background_task *task)
 {
-    struct read_job *read_job = CONTAINER_OF(job, struct read_job, job);
-    const struct prefetch *prefetch = read_job->prefetch;
+    struct read_task *read_task = CONTAINER_OF(task, struct read_task, task);
+    const struct prefetch *prefetch = read_task->prefetch;
 
     /* Started by reads_fetch, whose caller has supplied a function that reads the rows. */
     if (prefetch->read != NULL) {
-        prefetch->read(job->node, prefetch->group->slot, prefetch->arg);
+        prefetch->read(task->node, prefetch->group->slot, prefetch->arg);
         return;
     }
 
     /* Started by reads_withhold. Call msg_withhold only for the rows that it reads, and drop its result. The loop calls
      * it again later. */
     if (prefetch->withholds) {
-        blob_unref(msg_withhold(job->node->msg, prefetch->group->slot, blob_bytes(prefetch->command)));
+        blob_unref(msg_withhold(task->node->msg, prefetch->group->slot, blob_bytes(prefetch->command)));
         return;
     }
 
     /* The normal case: step 1 has listed the missing rows. Several tasks divide the list, so read this task's share. */
-    read_job->err = msg_read_missing(job->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
-                                     &prefetch->missing, read_job->share, read_job->shares, &read_job->why);
+    read_task->err = msg_read_missing(task->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
+                                      &prefetch->missing, read_task->share, read_task->shares, &read_task->why);
 }
 
-/* Called instead of read_job_done if the node stops first. reads_free frees the prefetch. */
-static void read_job_forget(struct node_background_job *job)
+/* Called instead of read_task_done if the node stops first. reads_free frees the prefetch. */
+static void read_task_forget(struct node_background_task *task)
 {
-    read_job_free(CONTAINER_OF(job, struct read_job, job));
+    read_task_free(CONTAINER_OF(task, struct read_task, task));
 }
 
 /* Called on the loop when a read task has finished. After the last task of a prefetch, decides how the prefetch goes
  * on. */
-static void read_job_done(struct node_background_job *job)
+static void read_task_done(struct node_background_task *task)
 {
-    struct read_job *read = CONTAINER_OF(job, struct read_job, job);
+    struct read_task *read = CONTAINER_OF(task, struct read_task, task);
     struct prefetch *prefetch = read->prefetch;
 
     /* Only a damaged row or a disk failure counts as an error here. The prefetch keeps the first one. */
-    if (filter_read_error(job->node, read->err) != OK && prefetch->why.err == OK)
+    if (filter_read_error(task->node, read->err) != OK && prefetch->why.err == OK)
         (void)why_set(&prefetch->why, read->err, "%s", read->why.text);
-    read_job_free(read);
+    read_task_free(read);
 
-    if (!list_is_empty(&prefetch->jobs))
+    if (!list_is_empty(&prefetch->tasks))
         return;
 
     /* Step 2 is complete. Normally step 1 now runs again, to see whether more rows are missing. Two kinds of prefetch
@@ -215,8 +215,8 @@ static void read_job_done(struct node_background_job *job)
  * prefetch->missing are divided among up to NODE_PREFETCH_SHARES parallel tasks.
  *
  * Some prefetches have no such list, and load their rows by running a function that reads them. Such a prefetch gets
- * one task (see read_job_run). */
-static void start_read_jobs(struct prefetch *prefetch)
+ * one task (see read_task_run). */
+static void start_read_tasks(struct prefetch *prefetch)
 {
     struct node *node = prefetch->group->node;
     uint32_t shares = MAX(MIN(prefetch->missing.count, (uint32_t)NODE_PREFETCH_SHARES), 1u);
@@ -226,16 +226,16 @@ static void start_read_jobs(struct prefetch *prefetch)
     node->reads->prefetch_all_until_ms = node->now_ms + NODE_READS_SLOW_MS;
 
     for (uint32_t i = 0; i < shares; i++) {
-        struct read_job *read = alloc(sizeof(*read));
-        *read = (struct read_job){.job = {.lane = NODE_BACKGROUND_READ,
-                                          .run = read_job_run,
-                                          .done = read_job_done,
-                                          .forget = read_job_forget},
-                                  .prefetch = prefetch,
-                                  .share = i,
-                                  .shares = shares};
-        list_append(&prefetch->jobs, &read->link);
-        background_submit(node, &read->job);
+        struct read_task *read = alloc(sizeof(*read));
+        *read = (struct read_task){.task = {.worker = NODE_BACKGROUND_READ,
+                                            .run = read_task_run,
+                                            .done = read_task_done,
+                                            .forget = read_task_forget},
+                                   .prefetch = prefetch,
+                                   .share = i,
+                                   .shares = shares};
+        list_append(&prefetch->tasks, &read->link);
+        background_submit(node, &read->task);
     }
 }
 
@@ -270,7 +270,7 @@ static void run_lookup_step(struct prefetch *prefetch)
     bool is_needed = prefetch->is_held || prefetch->index > prefetch->group->applied;
     enum err err = is_needed ? try_lookups(prefetch->group, prefetch->command, &prefetch->missing, &why) : OK;
     if (err == ERR_WOULD_WAIT) {
-        start_read_jobs(prefetch);
+        start_read_tasks(prefetch);
         return;
     }
 
@@ -313,7 +313,7 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
     if (is_postponed)
         list_append(&group->node->reads->awaiting_lookup, &prefetch->awaiting_link);
     else
-        start_read_jobs(prefetch);
+        start_read_tasks(prefetch);
     return prefetch;
 }
 
@@ -335,7 +335,7 @@ struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t
     prefetch->is_held = true;
     prefetch->read = read;
     prefetch->arg = arg;
-    start_read_jobs(prefetch);
+    start_read_tasks(prefetch);
     return prefetch;
 }
 
@@ -355,7 +355,7 @@ struct prefetch *reads_withhold(struct group *group, struct blob *command, struc
 
     struct prefetch *prefetch = prefetch_new(group, NOT_IN_LOG, command);
     prefetch->is_held = prefetch->withholds = true;
-    start_read_jobs(prefetch);
+    start_read_tasks(prefetch);
     return prefetch;
 }
 
@@ -415,16 +415,16 @@ void reads_for_parked(struct group *group)
 /* ---- periodic work: a gate postpones it until its rows are in memory ------------------------ */
 
 /* Runs on a read thread, for reads_are_ready: makes the reads that the periodic work will need. */
-static void gate_run(struct node_background_job *job)
+static void gate_run(struct node_background_task *task)
 {
-    const struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);
-    gate->read(job->node, gate->slot, gate->arg);
+    const struct reads_gate *gate = CONTAINER_OF(task, struct reads_gate, task);
+    gate->read(task->node, gate->slot, gate->arg);
 }
 
 /* Called on the loop when gate_run has finished, or when the node stops first. The next reads_are_ready tries again. */
-static void gate_done(struct node_background_job *job)
+static void gate_done(struct node_background_task *task)
 {
-    struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);
+    struct reads_gate *gate = CONTAINER_OF(task, struct reads_gate, task);
     gate->is_reading = false;
     gate->rounds++;
 }
@@ -442,13 +442,13 @@ bool reads_are_ready(struct reads_gate *gate, struct group *group, reads_functio
 
     /* Let a read thread call `read`. gate_done then clears is_reading, and counts the round. */
     *gate = (struct reads_gate){
-        .job = {.lane = NODE_BACKGROUND_READ, .run = gate_run, .done = gate_done, .forget = gate_done},
+        .task = {.worker = NODE_BACKGROUND_READ, .run = gate_run, .done = gate_done, .forget = gate_done},
         .slot = group->slot,
         .arg = arg,
         .read = read,
         .rounds = gate->rounds,
         .is_reading = true};
-    background_submit(group->node, &gate->job);
+    background_submit(group->node, &gate->task);
     return false;
 }
 

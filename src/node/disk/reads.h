@@ -57,7 +57,7 @@ void prefetch_release(struct prefetch *prefetch);
 /* State of reads_are_ready, for periodic work of the loop that reads rows of a slot. The owner zeroes it, and frees it
  * after background_free. */
 struct reads_gate {
-    struct node_background_job job;
+    struct node_background_task task;
     slot_id slot;
     uint64_t arg;
     reads_function *read;

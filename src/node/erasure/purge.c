@@ -58,7 +58,7 @@ struct pass {
     struct disk_task save;
 
     /* In PASS_REWRITING, the background thread owns the scopes of `parts`, and the fields after parts_count. */
-    struct node_background_job rewrite;
+    struct node_background_task rewrite;
     struct purge_part *parts; /* owned: what the pass does for each of its slots; has room for all slots */
     uint32_t parts_count;
     struct store_purge table_purge;
@@ -356,10 +356,10 @@ static void retry_rewrite(struct node *node, struct pass *pass)
 
 /* Rewrites the RocksDB tables that contain the deleted messages of the pass. One call may do only a part of the work.
  * pass->tables_kept_by then says why old files remain, and the task is run again. Thread: background */
-static void rewrite_run(struct node_background_job *job)
+static void rewrite_run(struct node_background_task *task)
 {
-    struct node *node = job->node;
-    struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
+    struct node *node = task->node;
+    struct pass *pass = CONTAINER_OF(task, struct pass, rewrite);
 
     /* On the first call, collect the key ranges of the deleted messages in pass->table_purge. A slot with too many
      * ranges is rewritten as a whole. */
@@ -400,10 +400,10 @@ static void rewrite_failed(struct node *node, struct pass *pass)
 
 /* Called on the node's event loop when the background thread has rewritten tables. Chooses the next state of the
  * pass. */
-static void rewrite_done(struct node_background_job *job)
+static void rewrite_done(struct node_background_task *task)
 {
-    struct node *node = job->node;
-    struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
+    struct node *node = task->node;
+    struct pass *pass = CONTAINER_OF(task, struct pass, rewrite);
     assert(pass->state == PASS_REWRITING);
     if (pass->err != OK) {
         rewrite_failed(node, pass);
@@ -619,9 +619,9 @@ const char *purge_blocked_by(const struct group *group)
 
 /* Called instead of rewrite_done if the node stops first. There is nothing to do: purge_free frees the memory of the
  * pass. */
-static void rewrite_forget(struct node_background_job *job)
+static void rewrite_forget(struct node_background_task *task)
 {
-    (void)job;
+    (void)task;
 }
 
 /* Called instead of save_done if the node stops first. There is nothing to do, because the task owns no memory. */
@@ -638,8 +638,8 @@ struct purge *purge_new(uint32_t slots)
         struct pass *pass = &purge->passes[kind];
         pass->kind = kind;
         pass->parts = alloc_array(slots, sizeof(*pass->parts));
-        pass->rewrite = (struct node_background_job){
-            .lane = NODE_BACKGROUND_COMPACTION, .run = rewrite_run, .done = rewrite_done, .forget = rewrite_forget};
+        pass->rewrite = (struct node_background_task){
+            .worker = NODE_BACKGROUND_COMPACTION, .run = rewrite_run, .done = rewrite_done, .forget = rewrite_forget};
         pass->save = (struct disk_task){.run = save_run, .done = save_done, .forget = save_forget};
     }
     return purge;

@@ -59,7 +59,7 @@ const struct purged_index *purged_index_load(struct group *group)
 void purged_index_save(struct group *group, const struct purge_part *part, uint64_t time_ms)
 {
     const struct purged_index *purged = &purge_slot_of(group)->purged;
-    struct store_batch *batch = disk_batch(group->node);
+    struct store_batch *batch = disk_write_batch(group->node);
     const struct row_purge_marker row = {part->target, time_ms}; /* an index has the same row format as a marker */
     assert(purged->state != PURGED_UNREAD);
     assert_in_tests(part->target >= purged->deletes_through);
@@ -98,7 +98,7 @@ void purged_index_advance(struct purged_index *purged, const struct purge_part *
 void purge_on_replica_dropped(struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
-    struct store_batch *batch = disk_batch(group->node);
+    struct store_batch *batch = disk_write_batch(group->node);
 
     /* Nothing counts as purged any more. Take the slot out of the running passes, which must not store their result
      * for rows that are gone. */
@@ -115,7 +115,7 @@ void purge_on_replica_dropped(struct group *group)
 void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index)
 {
     assert(kind != STORE_SLOT_PURGED && kind != STORE_SLOT_ERASED); /* only a pass may raise these */
-    store_put_purge_marker(disk_batch(group->node), group->slot, kind,
+    store_put_purge_marker(disk_write_batch(group->node), group->slot, kind,
                            (struct row_purge_marker){index, node_time_ms(group->node)});
 }
 

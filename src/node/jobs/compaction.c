@@ -23,7 +23,7 @@ struct compaction {
     int first_family, current_family, end_family;
 
     bool is_in_background; /* the background thread owns the fields below */
-    struct node_background_job work;
+    struct node_background_task work;
     uint64_t before_bytes[STORE_FAMILIES], after_bytes;
     bool is_stopped_by_shutdown;
     enum err err;
@@ -42,7 +42,7 @@ void compaction_free(struct compaction *compaction)
 }
 
 /* Compacts the current family, and then measures its size. Thread: background */
-static void compact_family_run(struct node_background_job *work)
+static void compact_family_run(struct node_background_task *work)
 {
     struct compaction *compaction = work->node->compaction;
     struct store *store = work->node->store;
@@ -89,7 +89,7 @@ static void continue_job(struct node *node)
 
 /* Called on the node's event loop after compact_family_run. Reports the family's sizes and continues with the next
  * family, or ends the job if the compaction has failed. */
-static void compact_family_done(struct node_background_job *work)
+static void compact_family_done(struct node_background_task *work)
 {
     struct node *node = work->node;
     struct compaction *compaction = node->compaction;
@@ -118,7 +118,7 @@ static void compact_family_done(struct node_background_job *work)
 }
 
 /* Called instead of compact_family_done if the node stops first. */
-static void compact_family_abandoned(struct node_background_job *work)
+static void compact_family_abandoned(struct node_background_task *work)
 {
     work->node->compaction->is_in_background = false;
 }
@@ -142,10 +142,10 @@ void compaction_turn(struct node *node)
     compaction->is_running = true;
     compaction->first_family = compaction->current_family = is_all ? 0 : family;
     compaction->end_family = is_all ? STORE_FAMILIES : family + 1;
-    compaction->work = (struct node_background_job){.lane = NODE_BACKGROUND_COMPACTION,
-                                                    .run = compact_family_run,
-                                                    .done = compact_family_done,
-                                                    .forget = compact_family_abandoned};
+    compaction->work = (struct node_background_task){.worker = NODE_BACKGROUND_COMPACTION,
+                                                     .run = compact_family_run,
+                                                     .done = compact_family_done,
+                                                     .forget = compact_family_abandoned};
 
     log_info("node", "compaction started", "job=%s family=%s", compaction->job_id,
              is_all ? "all" : store_family_name((enum store_family)family));

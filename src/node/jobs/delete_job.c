@@ -59,7 +59,7 @@ struct left_behind {
 };
 
 /* The progress of a job's current scan. */
-struct sweep {
+struct scan {
     struct channel next_channel; /* the next step begins here; its id is owned. Empty id: at the first channel */
     uint64_t next_seq;
     bool has_found;  /* some step has found messages or channels */
@@ -78,7 +78,7 @@ struct running_job {
     raft_index begin_index; /* the log index of its BEGIN */
     uint64_t began_ms;
 
-    struct sweep sweep;
+    struct scan scan;
     struct forget_plan *plan; /* FORGETTING: owned; NULL if it is used up, or while the lookup owns it */
     uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
 
@@ -105,7 +105,7 @@ enum lookup_kind { LOOKUP_NONE, LOOKUP_LIST_JOBS, LOOKUP_FIND_MESSAGES, LOOKUP_F
 /* A *lookup*: the part of a step that reads the store. A background thread owns this struct, except `job`, until
  * lookup_done. */
 struct lookup {
-    struct node_background_job background;
+    struct node_background_task background;
     enum lookup_kind kind; /* LOOKUP_NONE: no step is running */
     slot_id slot;
     raft_term term;
@@ -187,7 +187,7 @@ static void job_free(struct delete_jobs_work *work, struct running_job *job)
     list_remove(&job->link);
     free((void *)job->id.data);
     intern_drop(&work->users, job->users); /* jobs share one copy of the same names */
-    free((void *)job->sweep.next_channel.id.data);
+    free((void *)job->scan.next_channel.id.data);
     free((void *)job->end_after.from_uid.data);
     free((void *)job->end_after.channel_id.data);
     plan_free(&job->plan);
@@ -218,20 +218,20 @@ static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, s
 }
 
 /* Records where the job's next step begins. If the scan has more to read (has_more), that is the message next_seq of
- * the channel `next`. Otherwise the scan is over, and *sweep is zeroed, so that a new one begins at the first channel.
+ * the channel `next`. Otherwise the scan is over, and *scan is zeroed, so that a new one begins at the first channel.
  *
  * Returns true if the job can enter its next state: the scan is over, and none of its steps has found work or skipped
  * a damaged row. */
-static bool advance_sweep(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
+static bool advance_scan(struct scan *scan, bool has_more, struct channel next, uint64_t next_seq)
 {
-    bool is_finished = !has_more && !sweep->has_found && !sweep->has_damage;
+    bool is_finished = !has_more && !scan->has_found && !scan->has_damage;
 
-    free((void *)sweep->next_channel.id.data);
+    free((void *)scan->next_channel.id.data);
     if (has_more) {
-        sweep->next_channel = (struct channel){next.type, copy_of(next.id)};
-        sweep->next_seq = next_seq;
+        scan->next_channel = (struct channel){next.type, copy_of(next.id)};
+        scan->next_seq = next_seq;
     } else {
-        *sweep = (struct sweep){0};
+        *scan = (struct scan){0};
     }
 
     return is_finished;
@@ -401,13 +401,13 @@ static void propose_deletes(struct group *group, const struct lookup *lookup)
     /* If the job erases, its END normally starts the purge. But the END is far off if the job must first forget
      * channels, or wait for the repair of damaged rows. In those cases the scan's last DELETE gets the flag
      * COMMAND_ERASE, which starts a purge too. */
-    bool purges_after_sweep = lookup->stored_job.erases && (job->wants_forget || job->sweep.has_damage);
+    bool purges_after_scan = lookup->stored_job.erases && (job->wants_forget || job->scan.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
         assert(!channel->is_held);
-        bool is_last_of_sweep = !found->more && i + 1 == found->channels_count;
+        bool is_last_of_scan = !found->more && i + 1 == found->channels_count;
         struct command command = {.kind = COMMAND_DELETE,
-                                  .flags = purges_after_sweep && is_last_of_sweep ? COMMAND_ERASE : 0,
+                                  .flags = purges_after_scan && is_last_of_scan ? COMMAND_ERASE : 0,
                                   .delete_ = {.channel = channel->channel,
                                               .ranges = channel->ranges,
                                               .ranges_count = channel->ranges_count,
@@ -428,23 +428,23 @@ static void find_messages_done(struct group *group, struct lookup *lookup)
 
     if (found->has_damage)
         damage_found(group->node, group->slot);
-    job->sweep.has_damage |= found->has_damage;
+    job->scan.has_damage |= found->has_damage;
 
     propose_deletes(group, lookup);
-    job->sweep.has_found |= found->channels_count > 0;
+    job->scan.has_found |= found->channels_count > 0;
 
     /* Count the messages that this scan has skipped because of a legal hold. The job's END reports the count of the
-     * final scan. job->sweep is zeroed when a scan ends, so job->held keeps a copy. */
-    job->sweep.held.messages += lookup->held_messages;
-    job->held.messages = job->sweep.held.messages;
+     * final scan. job->scan is zeroed when a scan ends, so job->held keeps a copy. */
+    job->scan.held.messages += lookup->held_messages;
+    job->held.messages = job->scan.held.messages;
 
     /* If the scan ends here and has skipped damaged rows, delay the next scan, to give the repair some time. */
     if (!found->more)
-        job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
+        job->damage_retry_ms = job->scan.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
     /* If this step completes a scan that has found neither messages nor damage, the background thread has also read
      * the job's totals into lookup->stored_job. Keep them for the END command. */
-    bool is_all_deleted = advance_sweep(&job->sweep, found->more, found->next, found->next_seq);
+    bool is_all_deleted = advance_scan(&job->scan, found->more, found->next, found->next_seq);
     if (is_all_deleted) {
         job->deletes = lookup->stored_job.deletes;
         job->messages = lookup->stored_job.messages;
@@ -491,9 +491,9 @@ static void propose_forgets(struct group *group, const struct lookup *lookup)
 
     for (uint32_t i = lookup->plan->step_start; i < lookup->plan->step_end; i++) {
         /* If the job erases, the last command of the scan gets COMMAND_ERASE, which starts a purge. */
-        bool is_last_of_sweep = !forgets->more && i + 1 == forgets->count;
+        bool is_last_of_scan = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
-                                  .flags = lookup->stored_job.erases && is_last_of_sweep ? COMMAND_ERASE : 0,
+                                  .flags = lookup->stored_job.erases && is_last_of_scan ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
 
         command.forget.origin = lookup->stored_job.origin;
@@ -531,12 +531,12 @@ static void find_channels_done(struct group *group, struct lookup *lookup)
     assert(lookup->plan->step_end <= forgets->count);
 
     propose_forgets(group, lookup);
-    job->sweep.has_found |= forgets->count > 0;
+    job->scan.has_found |= forgets->count > 0;
 
     /* The job's END command must say whether a legal hold has kept the last scan from forgetting an empty channel.
-     * job->sweep is already zeroed by then, so copy the flag to job->held. */
-    job->sweep.held.has_empty_channel |= forgets->has_held;
-    job->held.has_empty_channel = job->sweep.held.has_empty_channel;
+     * job->scan is already zeroed by then, so copy the flag to job->held. */
+    job->scan.held.has_empty_channel |= forgets->has_held;
+    job->held.has_empty_channel = job->scan.held.has_empty_channel;
     job->damage_retry_ms = 0; /* the step has met no damaged row */
 
     /* If the plan has commands left, the job takes it over for its next step. */
@@ -547,7 +547,7 @@ static void find_channels_done(struct group *group, struct lookup *lookup)
     }
 
     /* The plan is used up, and lookup_clear will free it. The next plan begins after the channel forgets->last. */
-    bool is_all_forgotten = advance_sweep(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0);
+    bool is_all_forgotten = advance_scan(&job->scan, forgets->more, forgets->last, /* next_seq */ 0);
     if (is_all_forgotten)
         enter_next_state(group, job);
 }
@@ -563,14 +563,14 @@ static const struct {
 };
 
 /* Runs the `run` function for the kind of the lookup. Thread: background */
-static void lookup_run(struct node_background_job *background)
+static void lookup_run(struct node_background_task *background)
 {
     struct lookup *lookup = CONTAINER_OF(background, struct lookup, background);
     lookup->err = lookup_handlers[lookup->kind].run(&background->node->groups[lookup->slot], lookup);
 }
 
 /* Makes the lookup ready for the next step. Also called if the node stops before the lookup has run. */
-static void lookup_clear(struct node_background_job *background)
+static void lookup_clear(struct node_background_task *background)
 {
     struct lookup *lookup = CONTAINER_OF(background, struct lookup, background);
     lookup->kind = LOOKUP_NONE;
@@ -623,7 +623,7 @@ static enum lookup_outcome outcome_of(const struct group *group, const struct lo
 
 /* Called on the loop when the background thread has finished a lookup. Uses the lookup's result, unless the lookup has
  * failed, or its job or this node's leadership has ended meanwhile. */
-static void lookup_done(struct node_background_job *background)
+static void lookup_done(struct node_background_task *background)
 {
     struct lookup *lookup = CONTAINER_OF(background, struct lookup, background);
     struct node *node = background->node;
@@ -680,7 +680,7 @@ static void start_step(struct group *group, struct lookup *lookup, struct runnin
     assert(group->applied >= led_slot_of(group)->last_proposed_index); /* else it would find the same messages again */
     assert(lookup->plan == NULL);
     /* Copy the channel id, because the job can be freed while the lookup runs. */
-    struct channel next = {job->sweep.next_channel.type, arena_copy(&lookup->arena, job->sweep.next_channel.id)};
+    struct channel next = {job->scan.next_channel.type, arena_copy(&lookup->arena, job->scan.next_channel.id)};
     lookup->query = (struct msg_selection_query){.slot = group->slot,
                                                  .wants = MSG_SELECTED_RANGES,
                                                  .skips_damaged = true,
@@ -688,7 +688,7 @@ static void start_step(struct group *group, struct lookup *lookup, struct runnin
                                                  .limit = NODE_JOB_STEP_DELETES, /* messages to return */
                                                  .below_index = job->begin_index,
                                                  .next = next,
-                                                 .next_seq = job->sweep.next_seq};
+                                                 .next_seq = job->scan.next_seq};
 
     /* job->plan has the FORGET commands that an earlier step has found but not yet proposed, or is NULL. The lookup
      * owns the plan while it runs. */
@@ -989,10 +989,10 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
 
     arena_init(&work->lookup.arena);
 
-    /* Delete jobs share the lane of catch-up. `.forget` has nothing to do with forgetting channels: it is called
+    /* Delete jobs share the worker of catch-up. `.forget` has nothing to do with forgetting channels: it is called
      * instead of `.done` if the node stops first. */
-    work->lookup.background = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CATCHUP, .run = lookup_run, .done = lookup_done, .forget = lookup_clear};
+    work->lookup.background = (struct node_background_task){
+        .worker = NODE_BACKGROUND_CATCHUP, .run = lookup_run, .done = lookup_done, .forget = lookup_clear};
     return work;
 }
 

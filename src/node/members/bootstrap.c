@@ -40,9 +40,9 @@ void members_first_config(const struct node *node, slot_id slot, struct raft_con
 {
     const struct members *first = &node->membership->first;
     *ret = (struct raft_config){0}; /* no members: the node is silent until the cluster adds it */
-    if (slot < first->places_count) {
-        ret->voters_count = first->places[slot].count;
-        memcpy(ret->voters, first->places[slot].ids, ret->voters_count * sizeof(node_id));
+    if (slot < first->replica_sets_count) {
+        ret->voters_count = first->replica_sets[slot].count;
+        memcpy(ret->voters, first->replica_sets[slot].ids, ret->voters_count * sizeof(node_id));
     }
 }
 
@@ -260,9 +260,9 @@ static node_id find_blocking_node(const struct node *node, bool *ret_has_data)
 static void create_cluster(struct node *node)
 {
     /* There must never be two clusters. So only the first node by name creates one, and only if no member of an
-     * existing cluster has connected to it (caller_name is empty). */
+     * existing cluster has connected to it (inbound_name is empty). */
     assert(is_first_by_name(node));
-    assert(node->membership->growth.caller_name[0] == 0);
+    assert(node->membership->growth.inbound_name[0] == 0);
     for (uint32_t i = 1; i < node->options.members_count; i++) { /* members[0] is this node */
         assert(node_peer_is_up(node, node->options.members[i].id));
         assert(is_peer_blank(node, node->options.members[i].id));
@@ -297,12 +297,12 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool blocke
      * data directory. */
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->directory_refusal_text);
-    } else if (node->membership->growth.caller_name[0] != 0 && !blocker_has_data) {
+    } else if (node->membership->growth.inbound_name[0] != 0 && !blocker_has_data) {
         /* Another node has connected and treats this node as a member, so a cluster already exists. */
         (void)snprintf(text, sizeof(text),
                        "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
                        "begins. To give up that data, stop its nodes and restart this one",
-                       node->membership->growth.caller_name);
+                       node->membership->growth.inbound_name);
     } else if (peer == NULL) { /* no node blocks */
         (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
     } else if (blocker_has_data) {
@@ -349,8 +349,8 @@ void bootstrap_tick(struct node *node)
      * example because a peer remembers its previous data directory. */
     bool blocker_has_data = false;
     node_id blocking_id = find_blocking_node(node, &blocker_has_data);
-    bool has_caller = node->membership->growth.caller_name[0] != 0;
-    bool may_belong_to_a_cluster = has_caller || node_rejection(node) != OK;
+    bool has_inbound = node->membership->growth.inbound_name[0] != 0;
+    bool may_belong_to_a_cluster = has_inbound || node_rejection(node) != OK;
     if (blocking_id == 0 && is_first_by_name(node) && !may_belong_to_a_cluster)
         create_cluster(node);
     else

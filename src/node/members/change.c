@@ -414,24 +414,24 @@ static enum err cancel_operation(const struct node *node, uint64_t revision, str
 
 /* ---- whether the cluster can bear a change now ----------------------------------------------- */
 
-static uint32_t count_up(const struct node *node, const struct members_place *place)
+static uint32_t count_up(const struct node *node, const struct members_replica_set *replica_set)
 {
     uint32_t ret = 0;
-    for (uint8_t i = 0; i < place->count; i++)
-        ret += node_peer_is_up(node, place->ids[i]);
+    for (uint8_t i = 0; i < replica_set->count; i++)
+        ret += node_peer_is_up(node, replica_set->ids[i]);
     return ret;
 }
 
-static bool has_majority_up(const struct node *node, const struct members_place *place)
+static bool has_majority_up(const struct node *node, const struct members_replica_set *replica_set)
 {
-    return count_up(node, place) > place->count / 2u;
+    return count_up(node, replica_set) > replica_set->count / 2u;
 }
 
 /* Whether a running operation is still moving the slot, and a majority of the slot's previous nodes is up.
  *
  * check_quorums needs this to tell whether the slot can commit. The table names the slot's new nodes as soon as the
  * operation begins, but the previous nodes may be its Raft voters until the slot is settled. */
-static bool has_majority_in_old_place(const struct node *node, slot_id slot)
+static bool has_majority_in_old_replica_set(const struct node *node, slot_id slot)
 {
     const struct membership *membership = node->membership;
     const struct members_operation *operation = &membership->table.operation;
@@ -445,13 +445,13 @@ static bool has_majority_in_old_place(const struct node *node, slot_id slot)
     return false;
 }
 
-/* Sets the error for a slot that would have no majority up in `place`. `when` is "during" or "after". */
-static enum err refuse_minority(const struct node *node, slot_id slot, const struct members_place *place,
+/* Sets the error for a slot that would have no majority up in `replica_set`. `when` is "during" or "after". */
+static enum err refuse_minority(const struct node *node, slot_id slot, const struct members_replica_set *replica_set,
                                 const char *when, struct why *why)
 {
     return why_set(why, ERR_CONFLICT,
                    "slot %u would have %u of %u replicas up %s the change: start or add a node first", slot,
-                   count_up(node, place), place->count, when);
+                   count_up(node, replica_set), replica_set->count, when);
 }
 
 /* Checks that a majority of each slot's nodes is up, both during and after the change from table `from` to table
@@ -459,18 +459,19 @@ static enum err refuse_minority(const struct node *node, slot_id slot, const str
 static enum err check_quorums(const struct node *node, const struct members *from, const struct members *to,
                               struct why *why)
 {
-    for (slot_id slot = 0; slot < to->places_count; slot++) {
+    for (slot_id slot = 0; slot < to->replica_sets_count; slot++) {
         /* The slot's present voters must commit its move. They are its nodes in `from`, unless an earlier operation is
          * still moving the slot there from its old replica set. */
-        if (slot < from->places_count) {
-            bool can_commit = has_majority_up(node, &from->places[slot]) || has_majority_in_old_place(node, slot);
+        if (slot < from->replica_sets_count) {
+            bool can_commit =
+                has_majority_up(node, &from->replica_sets[slot]) || has_majority_in_old_replica_set(node, slot);
             if (!can_commit)
-                return refuse_minority(node, slot, &from->places[slot], "during", why);
+                return refuse_minority(node, slot, &from->replica_sets[slot], "during", why);
         }
 
         /* Its new voters must keep it running. */
-        if (!has_majority_up(node, &to->places[slot]))
-            return refuse_minority(node, slot, &to->places[slot], "after", why);
+        if (!has_majority_up(node, &to->replica_sets[slot]))
+            return refuse_minority(node, slot, &to->replica_sets[slot], "after", why);
     }
     return OK;
 }
@@ -750,11 +751,11 @@ static void assert_valid_table_change(const struct node *node, const struct memb
     for (uint32_t i = 0; i < table->rows_count; i++)
         assert_valid_row_change(node, &table->rows[i], members_find(next, table->rows[i].id));
 
-    for (slot_id slot = 0; slot < MIN(table->places_count, next->places_count); slot++) {
-        const struct members_place *place = &next->places[slot];
-        for (uint8_t i = 0; i < place->count; i++)
-            if (!members_has(&table->places[slot], place->ids[i]))
-                assert(is_staying(members_find(next, place->ids[i]))); /* no slot moves to a node that leaves */
+    for (slot_id slot = 0; slot < MIN(table->replica_sets_count, next->replica_sets_count); slot++) {
+        const struct members_replica_set *replica_set = &next->replica_sets[slot];
+        for (uint8_t i = 0; i < replica_set->count; i++)
+            if (!members_has(&table->replica_sets[slot], replica_set->ids[i]))
+                assert(is_staying(members_find(next, replica_set->ids[i]))); /* no slot moves to a node that leaves */
     }
 }
 

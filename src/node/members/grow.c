@@ -288,7 +288,7 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
         refuse_writes(node);
 }
 
-void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity)
+void node_peer_inbound(struct node *node, node_id from, const char *name, const struct cluster_identity *identity)
 {
     ASSERT_THREAD(&node->loop);
     struct membership *membership = node->membership;
@@ -303,7 +303,7 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     bool is_or_was_just_blank = members_is_blank(node) || has_just_started_blank;
     if (is_or_was_just_blank && !table_knows_name(&membership->table, name)) {
-        (void)snprintf(growth->caller_name, sizeof(growth->caller_name), "%s", name);
+        (void)snprintf(growth->inbound_name, sizeof(growth->inbound_name), "%s", name);
         growth->inbound_identity = *identity;
     }
 
@@ -319,7 +319,7 @@ static bool began_with_others(const struct node *node)
     return node->membership->first.rows_count > 1;
 }
 
-/* Handles the node with data that connected while this node was blank, or just after (growth->caller_name), and then
+/* Handles the node with data that connected while this node was blank, or just after (growth->inbound_name), and then
  * forgets it. Called once this node belongs to a cluster.
  *
  * If this node has created its cluster with other blank nodes, and that node belongs to a different one, the blank
@@ -333,10 +333,10 @@ static void dispute_if_inbound_is_foreign(struct node *node)
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
                     "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
                     "a member: bring the data directories back, or see 'lethed restore'",
-                    growth->caller_name, cluster_identity_text(&growth->inbound_identity).text);
+                    growth->inbound_name, cluster_identity_text(&growth->inbound_identity).text);
         refuse_writes(node);
     }
-    growth->caller_name[0] = 0;
+    growth->inbound_name[0] = 0;
 }
 
 /* Handles `found`, the answer to the probe of the listed node `member`. Returns whether that node can be added. If not,
@@ -566,9 +566,9 @@ void grow_tick(struct node *node)
     struct growth *growth = &node->membership->growth;
     end_obsolete_dispute(node);
 
-    /* The cluster of a node that connected around the first start (growth->caller_name) can be compared only once this
+    /* The cluster of a node that connected around the first start (growth->inbound_name) can be compared only once this
      * node has one too. */
-    if (growth->caller_name[0] != 0 && !members_is_blank(node))
+    if (growth->inbound_name[0] != 0 && !members_is_blank(node))
         dispute_if_inbound_is_foreign(node);
 
     /* While seems_old_directory is set, rejection_update below makes the node refuse all requests. */
@@ -594,7 +594,7 @@ static void end_growth_after_restore(struct node *node)
     /* The stored identity of the old cluster marks this node as restored (bootstrap_boot). An empty value removes
      * it. */
     growth->is_growing_after_restore = false;
-    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_PREDECESSOR, BYTES_NONE);
+    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_PREDECESSOR, BYTES_NONE);
     disk_want_sync(node);
 }
 
@@ -605,7 +605,7 @@ static void report_missing(struct node *node)
     const char *obstacle = node->membership->growth.obstacle;
 
     /* All slots have the same number of copies, so slot 0 stands for all. */
-    uint32_t missing_count = grow_count_missing(node), placed_copies = node->groups[0].place.count;
+    uint32_t missing_count = grow_count_missing(node), placed_copies = node->groups[0].replica_set.count;
     uint32_t wanted_copies = peers_count_wanted_copies(node);
     if (missing_count == 0 || placed_copies >= wanted_copies || node->membership->restored.is_stopped) {
         alarm_end(node, NODE_ALARM_MISSING_NODES);

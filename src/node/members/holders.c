@@ -7,16 +7,16 @@
 #include "wire/config.h"
 
 /* Returns the slot's replica set, or an empty set if the table does not have the slot. */
-static struct members_place place_of(const struct node *node, slot_id slot)
+static struct members_replica_set replica_set_of(const struct node *node, slot_id slot)
 {
     const struct members *table = &node->membership->table;
-    return slot < table->places_count ? table->places[slot] : (struct members_place){0};
+    return slot < table->replica_sets_count ? table->replica_sets[slot] : (struct members_replica_set){0};
 }
 
 /* Whether `row` is the old or the new member of an unfinished replacement under one name, and the replica set lists
  * either of the two. Only during such a replacement do several live members have the same name (replace.c). */
-static bool place_lists_replacement(const struct members *table, const struct members_row *row,
-                                    const struct members_place *place)
+static bool replica_set_lists_replacement(const struct members *table, const struct members_row *row,
+                                          const struct members_replica_set *replica_set)
 {
     uint32_t same_name_count = 0;
     bool is_placed = false;
@@ -24,7 +24,7 @@ static bool place_lists_replacement(const struct members *table, const struct me
         const struct members_row *other = &table->rows[i];
         if (members_is_live(other) && strcmp(other->name, row->name) == 0) {
             same_name_count++;
-            is_placed |= members_has(place, other->id);
+            is_placed |= members_has(replica_set, other->id);
         }
     }
     return same_name_count > 1 && is_placed;
@@ -60,11 +60,11 @@ bool members_may_return(const struct group *group, node_id id)
         return true;
 
     /* The member is being replaced under its name, or replaces another. The slot can still end up with either one. */
-    if (place_lists_replacement(table, row, &group->place))
+    if (replica_set_lists_replacement(table, row, &group->replica_set))
         return true;
 
     /* A cancelled operation may be moving the slot back to the member. */
-    return operation->state == MEMBERS_OPERATION_CANCELLED && members_has(&group->place, id);
+    return operation->state == MEMBERS_OPERATION_CANCELLED && members_has(&group->replica_set, id);
 }
 
 /* Whether the member table wants this node to hold the slot. Always true for the initial table (revision 0), so that
@@ -75,7 +75,7 @@ static bool is_assigned_here(const struct group *group)
     node_id self = group->node->options.id;
     if (table->revision == 0)
         return true;
-    return members_has(&group->place, self);
+    return members_has(&group->replica_set, self);
 }
 
 void members_config_changed(struct group *group)
@@ -89,7 +89,7 @@ void members_config_changed(struct group *group)
                         wire_ids_have(config->voters_old, config->voters_old_count, self) ||
                         wire_ids_have(config->learners, config->learners_count, self);
 
-    group->place = place_of(node, group->slot);
+    group->replica_set = replica_set_of(node, group->slot);
 
     /* When the leader removes this node from the slot, this node may never receive the log entry that says so.
      * is_in_config then stays true for ever. So also require that the member table assigns the slot to this node. */
@@ -121,6 +121,6 @@ bool table_slot_is_settled(const struct group *group)
     if (is_changing || config->learners_count > 0)
         return false;
 
-    struct members_place place = place_of(node, group->slot);
-    return are_same_ids(config->voters, config->voters_count, place.ids, place.count);
+    struct members_replica_set replica_set = replica_set_of(node, group->slot);
+    return are_same_ids(config->voters, config->voters_count, replica_set.ids, replica_set.count);
 }

@@ -189,8 +189,8 @@ bool members_is_single(const struct node *node)
 static uint32_t count_slots(const struct members *table, const struct members_row *row)
 {
     uint32_t ret = 0;
-    for (uint32_t i = 0; i < table->places_count; i++)
-        ret += members_has(&table->places[i], row->id);
+    for (uint32_t i = 0; i < table->replica_sets_count; i++)
+        ret += members_has(&table->replica_sets[i], row->id);
     return ret;
 }
 
@@ -376,7 +376,7 @@ static const char *find_flaw(const struct node *node, const struct members *tabl
 {
     if (members_find(table, node->options.id) == NULL)
         return "it lacks this node";
-    if (table->places_count > node->groups_count)
+    if (table->replica_sets_count > node->groups_count)
         return "it has more slots than the cluster";
     return NULL;
 }
@@ -407,7 +407,7 @@ void table_adopt(struct node *node, struct members *table)
 
     /* The node stores its own copy, because it may have no replica of slot 0. */
     log_info("node", "member table changed", "revision=%" PRIu64, table->revision);
-    table_put(disk_batch(node), table);
+    table_put(disk_write_batch(node), table);
     disk_want_sync(node);
     table_set(node, table);
 }

@@ -40,10 +40,11 @@ static void record_rows(const struct members *from, struct members *next)
 static void record_moves(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
-    operation->moves = alloc_array(next->places_count + 1, sizeof(*operation->moves));
-    for (uint32_t i = 0; i < next->places_count && i < from->places_count; i++)
-        if (!placement_is_equal(&from->places[i], &next->places[i]))
-            operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = from->places[i]};
+    operation->moves = alloc_array(next->replica_sets_count + 1, sizeof(*operation->moves));
+    for (uint32_t i = 0; i < next->replica_sets_count && i < from->replica_sets_count; i++)
+        if (!placement_is_equal(&from->replica_sets[i], &next->replica_sets[i]))
+            operation->moves[operation->moves_count++] =
+                (struct members_moved){.slot = i, .from = from->replica_sets[i]};
 }
 
 /* Makes room for a new operation: appends the previous one to the history, next->earlier. The previous operation may
@@ -220,18 +221,18 @@ enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall
         next->replica_count = operation->replica_count;
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         const struct members_moved *moved = &operation->moves[i];
-        assert(moved->slot < next->places_count); /* members_decode has checked it */
-        next->places[moved->slot] = moved->from;
+        assert(moved->slot < next->replica_sets_count); /* members_decode has checked it */
+        next->replica_sets[moved->slot] = moved->from;
     }
 
     /* No slot may return to a node that is leaving or removed. */
-    for (uint32_t i = 0; i < next->places_count; i++) {
-        for (uint8_t k = 0; k < next->places[i].count; k++) {
-            if (!may_hold(next, next->places[i].ids[k])) {
+    for (uint32_t i = 0; i < next->replica_sets_count; i++) {
+        for (uint8_t k = 0; k < next->replica_sets[i].count; k++) {
+            if (!may_hold(next, next->replica_sets[i].ids[k])) {
                 return why_set(why, ERR_CONFLICT,
                                "slot %u was on node %u, which has left the cluster meanwhile: wait "
                                "until the change is done, then make another one",
-                               i, (unsigned)next->places[i].ids[k]);
+                               i, (unsigned)next->replica_sets[i].ids[k]);
             }
         }
     }

@@ -71,14 +71,14 @@ static struct holder *find_holder(struct planner *planner, node_id id)
 }
 
 /* Removes the node from the replica set, and lowers its load if it is a holder. */
-static void remove_from_place(struct planner *planner, struct members_place *place, node_id id)
+static void remove_from_replica_set(struct planner *planner, struct members_replica_set *replica_set, node_id id)
 {
-    assert(members_has(place, id));
+    assert(members_has(replica_set, id));
     uint8_t kept = 0;
-    for (uint8_t i = 0; i < place->count; i++)
-        if (place->ids[i] != id)
-            place->ids[kept++] = place->ids[i];
-    place->count = kept;
+    for (uint8_t i = 0; i < replica_set->count; i++)
+        if (replica_set->ids[i] != id)
+            replica_set->ids[kept++] = replica_set->ids[i];
+    replica_set->count = kept;
 
     struct holder *holder = find_holder(planner, id);
     if (holder != NULL) {
@@ -88,30 +88,30 @@ static void remove_from_place(struct planner *planner, struct members_place *pla
 }
 
 /* Inserts the id, and keeps the ids in ascending order. */
-static void insert_id(struct members_place *place, node_id id)
+static void insert_id(struct members_replica_set *replica_set, node_id id)
 {
-    assert(place->count < RAFT_MEMBERS_MAX);
-    uint8_t at = place->count++;
-    for (; at > 0 && place->ids[at - 1] > id; at--)
-        place->ids[at] = place->ids[at - 1];
-    place->ids[at] = id;
+    assert(replica_set->count < RAFT_MEMBERS_MAX);
+    uint8_t at = replica_set->count++;
+    for (; at > 0 && replica_set->ids[at - 1] > id; at--)
+        replica_set->ids[at] = replica_set->ids[at - 1];
+    replica_set->ids[at] = id;
 }
 
 /* Adds a holder to the replica set, and raises its load. */
-static void add_to_place(struct planner *planner, struct members_place *place, node_id id)
+static void add_to_replica_set(struct planner *planner, struct members_replica_set *replica_set, node_id id)
 {
-    insert_id(place, id);
+    insert_id(replica_set, id);
     find_holder(planner, id)->load++;
 }
 
 /* Counts the replicas of a slot in `zone`, without that on the node `not_counted`. Returns 0 for "", the zone of nodes
  * that have none. */
-static uint32_t count_in_zone(struct planner *planner, const struct members_place *place, const char *zone,
+static uint32_t count_in_zone(struct planner *planner, const struct members_replica_set *replica_set, const char *zone,
                               node_id not_counted)
 {
     uint32_t ret = 0;
-    for (uint8_t i = 0; i < place->count && zone[0] != 0; i++) {
-        const struct holder *holder = find_holder(planner, place->ids[i]);
+    for (uint8_t i = 0; i < replica_set->count && zone[0] != 0; i++) {
+        const struct holder *holder = find_holder(planner, replica_set->ids[i]);
         ret += holder != NULL && holder->id != not_counted && strcmp(holder->zone, zone) == 0;
     }
     return ret;
@@ -125,11 +125,11 @@ struct burden {
 };
 
 /* Returns the holder's burden for this slot. The replica on the node `not_counted` does not count for its zone. */
-static struct burden burden_of(struct planner *planner, const struct members_place *place, const struct holder *holder,
-                               node_id not_counted)
+static struct burden burden_of(struct planner *planner, const struct members_replica_set *replica_set,
+                               const struct holder *holder, node_id not_counted)
 {
     return (struct burden){.handicap = handicap_of(holder),
-                           .in_zone = count_in_zone(planner, place, holder->zone, not_counted),
+                           .in_zone = count_in_zone(planner, replica_set, holder->zone, not_counted),
                            .load = holder->load};
 }
 
@@ -144,15 +144,16 @@ static bool is_lighter(struct burden a, struct burden b)
 
 /* Returns the best node to add to a replica set: the holder outside it with the lightest burden. `replaced` is the node
  * that it would replace, or 0. Returns NULL if the set has all holders. */
-static struct holder *find_best_to_add(struct planner *planner, const struct members_place *place, node_id replaced)
+static struct holder *find_best_to_add(struct planner *planner, const struct members_replica_set *replica_set,
+                                       node_id replaced)
 {
     struct holder *best = NULL;
     struct burden lightest = {0};
     for (uint32_t i = 0; i < planner->holders_count; i++) {
         struct holder *holder = &planner->holders[i];
-        if (members_has(place, holder->id))
+        if (members_has(replica_set, holder->id))
             continue;
-        struct burden burden = burden_of(planner, place, holder, replaced);
+        struct burden burden = burden_of(planner, replica_set, holder, replaced);
         if (best == NULL || is_lighter(burden, lightest)) {
             best = holder;
             lightest = burden;
@@ -162,13 +163,13 @@ static struct holder *find_best_to_add(struct planner *planner, const struct mem
 }
 
 /* Returns the best node to remove from a replica set: the one with the heaviest burden. */
-static struct holder *find_best_to_remove(struct planner *planner, const struct members_place *place)
+static struct holder *find_best_to_remove(struct planner *planner, const struct members_replica_set *replica_set)
 {
     struct holder *ret = NULL;
     struct burden heaviest_so_far = {0};
-    for (uint8_t i = 0; i < place->count; i++) {
-        struct holder *holder = find_holder(planner, place->ids[i]);
-        struct burden burden = burden_of(planner, place, holder, /* not_counted */ holder->id);
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        struct holder *holder = find_holder(planner, replica_set->ids[i]);
+        struct burden burden = burden_of(planner, replica_set, holder, /* not_counted */ holder->id);
         if (ret == NULL || is_lighter(heaviest_so_far, burden)) {
             ret = holder;
             heaviest_so_far = burden;
@@ -178,54 +179,54 @@ static struct holder *find_best_to_remove(struct planner *planner, const struct 
 }
 
 /* Step 1: drops the nodes that may no longer hold the slot, and counts the load of the others. */
-static void keep_allowed_holders(struct planner *planner, struct members_place *place)
+static void keep_allowed_holders(struct planner *planner, struct members_replica_set *replica_set)
 {
-    struct members_place old = *place;
-    *place = (struct members_place){0};
+    struct members_replica_set old = *replica_set;
+    *replica_set = (struct members_replica_set){0};
     for (uint8_t i = 0; i < old.count; i++)
         if (find_holder(planner, old.ids[i]) != NULL)
-            add_to_place(planner, place, old.ids[i]);
+            add_to_replica_set(planner, replica_set, old.ids[i]);
 }
 
 /* Step 2: moves replicas that share a zone to zones without a replica. It takes the replica with the heaviest burden
  * first, and stops at the first one that need not or cannot move. */
-static void spread_zones(struct planner *planner, struct members_place *place)
+static void spread_zones(struct planner *planner, struct members_replica_set *replica_set)
 {
     /* Each iteration moves one replica, and a slot has at most RAFT_MEMBERS_MAX replicas. */
-    for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && place->count > 1; i++) {
-        struct holder *from = find_best_to_remove(planner, place);
-        bool shares_zone = count_in_zone(planner, place, from->zone, /* not_counted */ from->id) > 0;
+    for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && replica_set->count > 1; i++) {
+        struct holder *from = find_best_to_remove(planner, replica_set);
+        bool shares_zone = count_in_zone(planner, replica_set, from->zone, /* not_counted */ from->id) > 0;
         if (!shares_zone)
             return;
 
         /* A better spread over zones is not worth a move to a node that is draining or down. */
-        struct holder *to = find_best_to_add(planner, place, /* replaced */ from->id);
+        struct holder *to = find_best_to_add(planner, replica_set, /* replaced */ from->id);
         if (to == NULL || handicap_of(to) > 0)
             return;
-        bool is_zone_free = count_in_zone(planner, place, to->zone, /* not_counted */ from->id) == 0;
+        bool is_zone_free = count_in_zone(planner, replica_set, to->zone, /* not_counted */ from->id) == 0;
         if (!is_zone_free)
             return;
 
-        remove_from_place(planner, place, from->id);
-        add_to_place(planner, place, to->id);
+        remove_from_replica_set(planner, replica_set, from->id);
+        add_to_replica_set(planner, replica_set, to->id);
     }
 }
 
 /* Returns the replica set of a slot that can move between the two nodes without worsening its spread over zones, or
  * NULL. */
-static struct members_place *find_movable_slot(struct planner *planner, const struct holder *from,
-                                               const struct holder *to)
+static struct members_replica_set *find_movable_slot(struct planner *planner, const struct holder *from,
+                                                     const struct holder *to)
 {
-    for (uint32_t i = 0; i < planner->table->places_count; i++) {
-        struct members_place *place = &planner->table->places[i];
-        if (!members_has(place, from->id) || members_has(place, to->id))
+    for (uint32_t i = 0; i < planner->table->replica_sets_count; i++) {
+        struct members_replica_set *replica_set = &planner->table->replica_sets[i];
+        if (!members_has(replica_set, from->id) || members_has(replica_set, to->id))
             continue;
 
         /* Count the slot's other replicas in both zones. The replica that would move, on from->id, is left out. */
-        uint32_t in_new_zone = count_in_zone(planner, place, to->zone, from->id);
-        uint32_t in_old_zone = count_in_zone(planner, place, from->zone, from->id);
+        uint32_t in_new_zone = count_in_zone(planner, replica_set, to->zone, from->id);
+        uint32_t in_old_zone = count_in_zone(planner, replica_set, from->zone, from->id);
         if (in_new_zone <= in_old_zone)
-            return place;
+            return replica_set;
     }
     return NULL;
 }
@@ -233,11 +234,11 @@ static struct members_place *find_movable_slot(struct planner *planner, const st
 /* Moves one slot from one node to the other. Returns false if no slot can move. */
 static bool move_one(struct planner *planner, const struct holder *from, const struct holder *to)
 {
-    struct members_place *place = find_movable_slot(planner, from, to);
-    if (place == NULL)
+    struct members_replica_set *replica_set = find_movable_slot(planner, from, to);
+    if (replica_set == NULL)
         return false;
-    remove_from_place(planner, place, from->id);
-    add_to_place(planner, place, to->id);
+    remove_from_replica_set(planner, replica_set, from->id);
+    add_to_replica_set(planner, replica_set, to->id);
     return true;
 }
 
@@ -322,31 +323,31 @@ static bool move_from_fullest(struct planner *planner)
     return false;
 }
 
-bool placement_is_equal(const struct members_place *a, const struct members_place *b)
+bool placement_is_equal(const struct members_replica_set *a, const struct members_replica_set *b)
 {
     return a->count == b->count && memcmp(a->ids, b->ids, a->count * sizeof(a->ids[0])) == 0;
 }
 
 void placement_substitute(struct members *table, node_id from, node_id to)
 {
-    /* This planner has no holders, so remove_from_place has no load to adjust. */
+    /* This planner has no holders, so remove_from_replica_set has no load to adjust. */
     struct planner planner = {.table = table};
-    for (uint32_t i = 0; i < table->places_count; i++) {
-        if (members_has(&table->places[i], from)) {
-            remove_from_place(&planner, &table->places[i], from);
-            insert_id(&table->places[i], to);
+    for (uint32_t i = 0; i < table->replica_sets_count; i++) {
+        if (members_has(&table->replica_sets[i], from)) {
+            remove_from_replica_set(&planner, &table->replica_sets[i], from);
+            insert_id(&table->replica_sets[i], to);
         }
     }
 }
 
 /* Asserts that the slot has the wanted number of replicas, on nodes that may hold it, in ascending order of id. */
-static void assert_placed(struct planner *planner, const struct members_place *place)
+static void assert_placed(struct planner *planner, const struct members_replica_set *replica_set)
 {
-    assert(place->count == planner->replicas_wanted);
-    for (uint8_t i = 0; i < place->count; i++)
-        assert(find_holder(planner, place->ids[i]) != NULL);
-    for (uint8_t i = 1; i < place->count; i++)
-        assert(place->ids[i - 1] < place->ids[i]);
+    assert(replica_set->count == planner->replicas_wanted);
+    for (uint8_t i = 0; i < replica_set->count; i++)
+        assert(find_holder(planner, replica_set->ids[i]) != NULL);
+    for (uint8_t i = 1; i < replica_set->count; i++)
+        assert(replica_set->ids[i - 1] < replica_set->ids[i]);
 }
 
 bool placement_plan(struct members *table, uint32_t slot_count)
@@ -366,24 +367,24 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
     planner.replicas_wanted = MIN(planner.holders_count, table->replica_count);
 
     /* A new table has no replica sets yet. The spare element avoids an allocation of size 0. */
-    if (table->places_count != slot_count) {
-        free(table->places);
-        table->places = alloc_zero((slot_count + 1) * sizeof(*table->places));
-        table->places_count = slot_count;
+    if (table->replica_sets_count != slot_count) {
+        free(table->replica_sets);
+        table->replica_sets = alloc_zero((slot_count + 1) * sizeof(*table->replica_sets));
+        table->replica_sets_count = slot_count;
     }
 
     /* Step 1 comes first for all slots, because the other steps need the loads that it counts. */
     for (uint32_t i = 0; i < slot_count; i++)
-        keep_allowed_holders(&planner, &table->places[i]);
+        keep_allowed_holders(&planner, &table->replica_sets[i]);
 
     /* Steps 2 and 3. Surplus replicas, as after a lower replica_count, are removed here too. */
     for (uint32_t i = 0; i < slot_count; i++) {
-        struct members_place *place = &table->places[i];
-        spread_zones(&planner, place);
-        while (place->count > planner.replicas_wanted)
-            remove_from_place(&planner, place, find_best_to_remove(&planner, place)->id);
-        while (place->count < planner.replicas_wanted)
-            add_to_place(&planner, place, find_best_to_add(&planner, place, /* replaced */ 0)->id);
+        struct members_replica_set *replica_set = &table->replica_sets[i];
+        spread_zones(&planner, replica_set);
+        while (replica_set->count > planner.replicas_wanted)
+            remove_from_replica_set(&planner, replica_set, find_best_to_remove(&planner, replica_set)->id);
+        while (replica_set->count < planner.replicas_wanted)
+            add_to_replica_set(&planner, replica_set, find_best_to_add(&planner, replica_set, /* replaced */ 0)->id);
     }
 
     /* Step 4. Move slots until the load is even. The limit of the loop only guarantees that it ends. */
@@ -392,6 +393,6 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
             break;
 
     for (uint32_t i = 0; i < slot_count; i++)
-        assert_placed(&planner, &table->places[i]);
+        assert_placed(&planner, &table->replica_sets[i]);
     return true;
 }

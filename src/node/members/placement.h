@@ -24,7 +24,7 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
 /* Gives all slots of node `from` to node `to`, which must have no slots yet. */
 void placement_substitute(struct members *table, node_id from, node_id to);
 /* Whether the two sets have the same nodes. */
-bool placement_is_equal(const struct members_place *a, const struct members_place *b);
+bool placement_is_equal(const struct members_replica_set *a, const struct members_replica_set *b);
 
 /* ---- placement_codec.c: the bodies of membership calls --------------------------------------- */
 /* Decodes the output of node_member_encode. Returns false if the bytes are invalid. */

@@ -65,16 +65,16 @@ bool placement_read_change(struct bytes bytes, struct node_member_change *ret)
 static uint32_t count_slots(const struct members *table, node_id id)
 {
     uint32_t ret = 0;
-    for (uint32_t i = 0; i < table->places_count; i++)
-        ret += members_has(&table->places[i], id);
+    for (uint32_t i = 0; i < table->replica_sets_count; i++)
+        ret += members_has(&table->replica_sets[i], id);
     return ret;
 }
 
 /* Returns the slot's replica set, or an empty set if the table does not have the slot yet. */
-static const struct members_place *place_or_empty(const struct members *table, uint32_t slot)
+static const struct members_replica_set *replica_set_or_empty(const struct members *table, uint32_t slot)
 {
-    static const struct members_place nowhere;
-    return slot < table->places_count ? &table->places[slot] : &nowhere;
+    static const struct members_replica_set nowhere;
+    return slot < table->replica_sets_count ? &table->replica_sets[slot] : &nowhere;
 }
 
 /* Adds to the placement the members that are not removed, each with its number of slots before and after the change. */
@@ -98,8 +98,8 @@ static void add_nodes(struct node_placement *ret, const struct members *from, co
 /* Adds to the placement the slots whose nodes differ between the two tables. */
 static void add_moves(struct node_placement *ret, const struct members *from, const struct members *to)
 {
-    for (uint32_t i = 0; i < to->places_count; i++) {
-        const struct members_place *old = place_or_empty(from, i), *new = &to->places[i];
+    for (uint32_t i = 0; i < to->replica_sets_count; i++) {
+        const struct members_replica_set *old = replica_set_or_empty(from, i), *new = &to->replica_sets[i];
         if (!placement_is_equal(old, new)) {
             struct node_move *move = &ret->moves[ret->moves_count++];
             *move = (struct node_move){.slot = i, .from_count = old->count, .to_count = new->count};
@@ -113,10 +113,11 @@ static void add_moves(struct node_placement *ret, const struct members *from, co
 static uint8_t count_fewest_up(const struct members *table, const struct placement_down *down)
 {
     uint8_t ret = table->replica_count;
-    for (const struct members_place *place = table->places; place < table->places + table->places_count; place++) {
+    for (const struct members_replica_set *replica_set = table->replica_sets;
+         replica_set < table->replica_sets + table->replica_sets_count; replica_set++) {
         uint8_t up = 0;
-        for (uint8_t i = 0; i < place->count; i++)
-            up += !placement_is_down(down, place->ids[i]);
+        for (uint8_t i = 0; i < replica_set->count; i++)
+            up += !placement_is_down(down, replica_set->ids[i]);
         ret = MIN(ret, up);
     }
     return ret;
@@ -144,7 +145,7 @@ static struct node_operation operation_of(const struct members_operation *operat
 static struct node_placement *placement_of(const struct members *from, const struct members *to,
                                            const struct placement_progress *progress)
 {
-    struct node_placement *ret = alloc_zero(sizeof(*ret) + to->places_count * sizeof(ret->moves[0]));
+    struct node_placement *ret = alloc_zero(sizeof(*ret) + to->replica_sets_count * sizeof(ret->moves[0]));
     ret->revision = to->revision;
     ret->replica_count = to->replica_count;
     ret->replicas_up = count_fewest_up(to, &progress->down);

@@ -66,8 +66,8 @@ static bool slot_lacks_majority(const struct group *group)
     raft_status(group->raft, &status);
 
     /* Without a replica, this node knows the voters only from the member table. */
-    const node_id *voters = group->holds ? status.config.voters : group->place.ids;
-    uint32_t voters_count = group->holds ? status.config.voters_count : group->place.count;
+    const node_id *voters = group->holds ? status.config.voters : group->replica_set.ids;
+    uint32_t voters_count = group->holds ? status.config.voters_count : group->replica_set.count;
 
     uint32_t up_count = 0;
     for (uint32_t i = 0; i < voters_count; i++)
@@ -125,7 +125,7 @@ static bool is_needed_here(const struct group *group)
 
     /* This node is still catching up after its start. The slot may have been moving while the node was down, so the
      * other voters may count on this replica although group->holds is false. One case is a slot that is moving here. */
-    bool is_placed = members_has(&group->place, node->options.id);
+    bool is_placed = members_has(&group->replica_set, node->options.id);
 
     /* The other case is a slot that is moving away. This node may be needed as a voter until the leader confirms that
      * the replica can be removed (remove_replica.c). An empty replica has nothing to remove and never gets that
@@ -149,7 +149,8 @@ static bool is_behind(const struct group *group, uint64_t max_age_ticks)
      *   all become unready at once.
      * - Just after a start, this node's list of voters may be outdated, and the slot may already need this node's vote.
      *   So the slot counts as behind until this node has caught up once. */
-    bool is_moving_here = members_has(&group->place, node->options.id) && !raft_is_voter(group->raft, node->options.id);
+    bool is_moving_here =
+        members_has(&group->replica_set, node->options.id) && !raft_is_voter(group->raft, node->options.id);
     if (is_moving_here)
         return !has_ever_caught_up;
 

@@ -136,8 +136,8 @@ static uint32_t make_learner_config(const struct group *group, const struct raft
     memcpy(ret->voters, config->voters, sizeof(ret->voters));
 
     uint32_t unready_count = 0;
-    for (uint8_t i = 0; i < group->place.count; i++) {
-        node_id id = group->place.ids[i];
+    for (uint8_t i = 0; i < group->replica_set.count; i++) {
+        node_id id = group->replica_set.ids[i];
 
         /* A damaged node acknowledges no entries during its repair. If it is one of only two voters, nothing could be
          * committed. So this leader becomes the only voter, and that node becomes a learner below. */
@@ -156,16 +156,16 @@ static uint32_t make_learner_config(const struct group *group, const struct raft
     return unready_count;
 }
 
-/* Sets *ret to the configuration that the member table asks for: the nodes of `place` as voters, and no learners.
+/* Sets *ret to the configuration that the member table asks for: the nodes of `replica_set` as voters, and no learners.
  * Keeps this node as a voter if the rows of all those voters are damaged, because none of them could lead. */
-static void make_final_config(const struct raft_status *status, const struct members_place *place,
+static void make_final_config(const struct raft_status *status, const struct members_replica_set *replica_set,
                               struct raft_config *ret)
 {
     bool can_lead = false;
     *ret = (struct raft_config){0};
-    for (uint8_t i = 0; i < place->count; i++) {
-        add_id(ret->voters, &ret->voters_count, place->ids[i]);
-        can_lead |= !is_damaged(status, place->ids[i]);
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        add_id(ret->voters, &ret->voters_count, replica_set->ids[i]);
+        can_lead |= !is_damaged(status, replica_set->ids[i]);
     }
 
     if (!can_lead)
@@ -186,7 +186,7 @@ static bool plan_next_step(const struct group *group, const struct raft_status *
     assert(!status->config_pending);              /* one change at a time */
     assert(status->config.voters_old_count == 0); /* not a joint configuration */
     const struct raft_config *config = &status->config;
-    const struct members_place *place = &group->place;
+    const struct members_replica_set *replica_set = &group->replica_set;
 
     /* Step 1: the nodes that should become voters must first be learners. If the slot has exactly that configuration
      * already, go on to step 2. */
@@ -201,11 +201,11 @@ static bool plan_next_step(const struct group *group, const struct raft_status *
     /* Step 2: the nodes of the replica set become the voters. Wait until all new ones are ready to vote, and a majority
      * of them are complete. */
     uint32_t complete_count = 0;
-    for (uint8_t i = 0; i < place->count; i++)
-        complete_count += is_complete(group, status, place->ids[i]);
-    if (unready_count > 0 || complete_count <= place->count / 2u)
+    for (uint8_t i = 0; i < replica_set->count; i++)
+        complete_count += is_complete(group, status, replica_set->ids[i]);
+    if (unready_count > 0 || complete_count <= replica_set->count / 2u)
         return false;
-    make_final_config(status, place, &ret->config);
+    make_final_config(status, replica_set, &ret->config);
     return !is_same_config(config, &ret->config);
 }
 
@@ -216,11 +216,11 @@ static bool may_change_config(const struct group *group, const struct raft_statu
 {
     bool is_established = status->role == RAFT_LEADER && status->read_ready && !status->transferring;
     bool is_changing = status->config_pending || status->config.voters_old_count > 0;
-    return is_established && !is_changing && group->place.count > 0;
+    return is_established && !is_changing && group->replica_set.count > 0;
 }
 
 /* Asserts that the leader may safely propose the configuration `next`. For each node that becomes a voter:
- * - The member table must assign the slot to the node (group->place).
+ * - The member table must assign the slot to the node (group->replica_set).
  * - The table must have the node's incarnation. Otherwise another data directory could vote under the node's id.
  * - The node's replica must be complete.
  *
@@ -238,7 +238,7 @@ static void assert_is_safe(const struct group *group, const struct raft_status *
         if (id == status->self || wire_ids_have(config->voters, config->voters_count, id))
             continue;
         has_new_voter = true;
-        assert(members_has(&group->place, id));
+        assert(members_has(&group->replica_set, id));
         assert(has_recorded_incarnation(group->node, id));
         assert(is_complete(group, status, id));
     }

@@ -81,7 +81,7 @@ static void store_tombstone(struct node *node, const char *text)
 {
     assert(text[0] != 0); /* an empty value would remove the tombstone */
     assert(node_rejection(node) != OK);
-    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_TOMBSTONE, bytes_of_string(text));
+    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_TOMBSTONE, bytes_of_string(text));
     disk_want_sync(node);
 }
 

@@ -47,10 +47,10 @@ static bool is_placed_elsewhere(const struct group *group)
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
     bool has_table_ever_changed = table->revision > 0;
-    bool is_place_known = has_table_ever_changed && group->place.count > 0;
-    if (!is_place_known || !members_is_live(self))
+    bool is_replica_set_known = has_table_ever_changed && group->replica_set.count > 0;
+    if (!is_replica_set_known || !members_is_live(self))
         return false;
-    return !members_has(&group->place, node->options.id);
+    return !members_has(&group->replica_set, node->options.id);
 }
 
 /* Whether the replica has data, and the member table does not want it here. False while this node still leads the
@@ -218,7 +218,8 @@ void replica_answer_has_left(struct group *group, struct node_call *call)
      * slot has moved. read_ready says that this leader's commit index, which goes into the answer, is up to date. */
     uint64_t revision = node->membership->table.revision;
     bool is_settled = revision != 0 && status.read_ready && table_slot_is_settled(group);
-    bool is_included = members_has(&group->place, call->gone.node) || config_has_node(&status.config, call->gone.node);
+    bool is_included =
+        members_has(&group->replica_set, call->gone.node) || config_has_node(&status.config, call->gone.node);
     if (!is_settled || is_included) {
         waiter_finish(node, call, ERR_CONFLICT, "the slot may still need the replica on that node");
         return;
@@ -335,7 +336,7 @@ static void remove_replica(struct group *group)
     set_removal(group, REMOVAL_NONE); /* the removal begins now, so it is no longer due */
 
     /* Empty the Raft log. The first call also deletes the outdated Raft configurations, which are stored separately. */
-    struct store_batch *batch = disk_batch(node);
+    struct store_batch *batch = disk_write_batch(node);
     group_log_remove_applied(group, batch);
     reset_log(group, &status, batch);
 

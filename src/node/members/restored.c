@@ -140,7 +140,7 @@ static void end_unused(struct node *node)
 
     restored->is_unused = false;
     struct bytes mark = restored->was_turned_away ? bytes_of_string(MARK_TURNED_AWAY) : BYTES_NONE;
-    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_UNUSED, mark);
+    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_UNUSED, mark);
     disk_want_sync(node);
 }
 
@@ -155,7 +155,7 @@ static void end_turned_away(struct node *node)
      * get here only when the node is no longer unused. */
     assert(!restored->is_unused);
     restored->was_turned_away = false;
-    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_UNUSED, BYTES_NONE);
+    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_UNUSED, BYTES_NONE);
     disk_want_sync(node);
 }
 
@@ -269,7 +269,7 @@ static void resume_if_alarm_cleared(struct node *node)
     end_turned_away(node); /* by clearing the alarm, the operator has chosen this node */
 
     /* Remove the mark that would stop the node again after a restart. */
-    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
+    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
     rejection_update(node);
 
@@ -322,7 +322,7 @@ void restored_found_relative(struct node *node, const struct node_member *member
 
     /* Stop, and store the rival's address as a mark, so that the node stays stopped after a restart. */
     stop_serving(node, member->address);
-    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, bytes_of_string(member->address));
+    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, bytes_of_string(member->address));
     disk_want_sync(node);
 }
 

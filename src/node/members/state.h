@@ -83,7 +83,7 @@ struct growth {
     } unknown_member;
     bool seems_old_directory; /* slot 0 has applied its log or is halted, and the table lacks unknown_member */
     /* Name of a node that is not in the table, and connected while this node was blank or soon after; "": none. */
-    char caller_name[NAME_SIZE];
+    char inbound_name[NAME_SIZE];
     struct cluster_identity inbound_identity;
     bool was_blank; /* this node was blank at startup */
 };

@@ -37,8 +37,8 @@ static_assert(FRAME_SLOTS * (NOTIFICATION_CHANGES_MAX + 2) * 20 <= WIRE_NOTIFICA
 struct subscription {
     atomic_uint_fast64_t wanted_until_ms; /* readers want notifications until this time. Thread: any */
     bool is_active;                       /* readers wait, and this node does not follow the slot */
-    node_id source;                       /* the node that should send the notifications; 0: none */
-    node_id fallback;                     /* another replica, asked until `source` answers; 0: none */
+    node_id publisher;                    /* the node that should send the notifications; 0: none */
+    node_id fallback;                     /* another replica, asked until `publisher` answers; 0: none */
     uint64_t silent_since_ms;             /* when the last answer came, or the wait for one began */
     /* The loop changes these under the lock. Other nodes have reported the slot's changes up to the log index
      * heard_index. `ring` has all changes of the entries in (complete_after, heard_index]. */
@@ -137,9 +137,9 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
 static node_id next_fallback(const struct group *group, const struct subscription *subscription)
 {
     node_id first = 0;
-    for (uint8_t i = 0; i < group->place.count; i++) {
-        node_id id = group->place.ids[i]; /* the slot's replicas, in ascending order */
-        if (id == group->node->options.id || id == subscription->source || !node_peer_is_up(group->node, id))
+    for (uint8_t i = 0; i < group->replica_set.count; i++) {
+        node_id id = group->replica_set.ids[i]; /* the slot's replicas, in ascending order */
+        if (id == group->node->options.id || id == subscription->publisher || !node_peer_is_up(group->node, id))
             continue;
         if (id > subscription->fallback)
             return id;
@@ -163,9 +163,9 @@ static bool update_subscriptions(struct node *node)
         subscription->is_active = atomic_load(&subscription->wanted_until_ms) > node->now_ms && !follows(group);
 
         /* The publisher is the node to which requests for the slot are sent. 0 means none. */
-        node_id source = subscription->is_active ? group_node_to_ask(group) : 0;
-        have_targets_changed |= source != subscription->source;
-        subscription->source = source;
+        node_id publisher = subscription->is_active ? group_node_to_ask(group) : 0;
+        have_targets_changed |= publisher != subscription->publisher;
+        subscription->publisher = publisher;
 
         /* Measure how long an active subscription goes without an answer. Each time that the silence reaches the limit,
          * choose the next replica as the fallback. */
@@ -204,7 +204,8 @@ static void send_subscriptions(struct node *node)
         struct wire_notification notification = {.is_subscription = true, .slots = slots};
         for (slot_id i = 0; i < node->groups_count; i++) {
             const struct subscription *subscription = &node->subscriptions->slots[i];
-            if (subscription->source == node->peers[p].member.id || subscription->fallback == node->peers[p].member.id)
+            if (subscription->publisher == node->peers[p].member.id ||
+                subscription->fallback == node->peers[p].member.id)
                 slots[notification.slots_count++] = (struct wire_slot_notification){
                     .slot = i, .after = subscription->heard_index, .through = subscription->heard_index};
         }
@@ -235,7 +236,7 @@ static void receive_notification(struct node *node, node_id from, const struct w
 
     /* Any answer ends the silence. If it comes from the publisher, the fallback is not needed. */
     subscription->silent_since_ms = node->now_ms;
-    if (from == subscription->source)
+    if (from == subscription->publisher)
         subscription->fallback = 0;
 
     /* The notification covers the log indexes (after, through]. It must bring something new, and leave no gap. */

@@ -6,24 +6,25 @@
 #include "node/real/real.h"
 
 /* Waits for the next task. Returns NULL when the thread must end. */
-static struct node_background_job *wait_for_job(struct real_background *background)
+static struct node_background_task *wait_for_task(struct real_background *background)
 {
     mutex_lock(&background->lock);
-    while (background->job == NULL && !background->is_stopped)
-        cond_wait(&background->has_job, &background->lock);
+    while (background->task == NULL && !background->is_stopped)
+        cond_wait(&background->has_task, &background->lock);
 
-    struct node_background_job *job = background->job;
-    background->job = NULL;
+    struct node_background_task *task = background->task;
+    background->task = NULL;
     mutex_unlock(&background->lock);
-    return job;
+    return task;
 }
 
 /* The thread's main function: runs tasks until real_background_stop. */
 static void background_thread_main(void *arg)
 {
     struct real_background *background = arg;
-    for (struct node_background_job *job = wait_for_job(background); job != NULL; job = wait_for_job(background)) {
-        node_background_run(job);
+    for (struct node_background_task *task = wait_for_task(background); task != NULL;
+         task = wait_for_task(background)) {
+        node_background_run(task);
         atomic_store(&background->is_done, true);
         background->on_done(background->arg);
     }
@@ -33,19 +34,19 @@ enum err real_background_start(struct real_background *background, const char *n
                                void *arg)
 {
     mutex_init(&background->lock);
-    cond_init(&background->has_job);
+    cond_init(&background->has_task);
     background->on_done = on_done;
     background->arg = arg;
     return thread_start(&background->thread, name, background_thread_main, background);
 }
 
-void real_background_submit(struct real_background *background, struct node_background_job *job)
+void real_background_submit(struct real_background *background, struct node_background_task *task)
 {
     mutex_lock(&background->lock);
-    assert(background->job == NULL);
-    background->job = job;
+    assert(background->task == NULL);
+    background->task = task;
     mutex_unlock(&background->lock);
-    cond_signal(&background->has_job);
+    cond_signal(&background->has_task);
 }
 
 bool real_background_take_done(struct real_background *background)
@@ -62,9 +63,9 @@ void real_background_stop(struct real_background *background)
     mutex_lock(&background->lock);
     background->is_stopped = true;
     mutex_unlock(&background->lock);
-    cond_signal(&background->has_job);
+    cond_signal(&background->has_task);
 
     thread_join(&background->thread);
     mutex_done(&background->lock);
-    cond_done(&background->has_job);
+    cond_done(&background->has_task);
 }

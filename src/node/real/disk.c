@@ -4,7 +4,7 @@
  *
  * Normally the disk thread runs a batch while the loop prepares the next batch. On a machine with few processors the
  * loop runs short batches itself, which is faster because no thread has to be woken (docs/performance.md). The option
- * storage.disk_jobs overrides this choice.
+ * storage.disk_batches overrides this choice.
  *
  * The loop cannot answer other nodes during a sync. So after slow batches, the disk thread runs all batches for a
  * while. If the loop's thread hangs in a batch, the disk thread runs the loop in its place until that batch is done. So
@@ -59,30 +59,30 @@ static void take_loop_if_hanging(struct real_disk *disk)
 }
 
 /* Waits for the next batch, and meanwhile checks whether the loop hangs. Returns NULL when the thread must end. */
-static struct node_disk_job *wait_for_job(struct real_disk *disk)
+static struct node_disk_batch *wait_for_batch(struct real_disk *disk)
 {
     mutex_lock(&disk->lock);
-    while (disk->job == NULL && !disk->is_stopped) {
+    while (disk->batch == NULL && !disk->is_stopped) {
         cond_wait_for(&disk->changed, &disk->lock, CHECK_MS);
         take_loop_if_hanging(disk);
     }
 
-    struct node_disk_job *job = disk->job;
-    disk->job = NULL;
+    struct node_disk_batch *batch = disk->batch;
+    disk->batch = NULL;
     mutex_unlock(&disk->lock);
-    return job;
+    return batch;
 }
 
 /* Reports the part that has just finished, then runs and reports the remaining parts of the batch. has_more_parts: the
  * result of node_disk_run for the finished part. */
-static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool has_more_parts)
+static void finish_batch(struct real_disk *disk, struct node_disk_batch *batch, bool has_more_parts)
 {
     for (;;) {
         atomic_fetch_add(&disk->parts_done, 1);
         disk->on_part(disk->arg);
         if (!has_more_parts)
             return;
-        has_more_parts = node_disk_run(job);
+        has_more_parts = node_disk_run(batch);
     }
 }
 
@@ -90,8 +90,8 @@ static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool h
 static void disk_thread_main(void *arg)
 {
     struct real_disk *disk = arg;
-    for (struct node_disk_job *job = wait_for_job(disk); job != NULL; job = wait_for_job(disk))
-        finish_job(disk, job, node_disk_run(job));
+    for (struct node_disk_batch *batch = wait_for_batch(disk); batch != NULL; batch = wait_for_batch(disk))
+        finish_batch(disk, batch, node_disk_run(batch));
 }
 
 /* Returns the event loop to its own thread. That thread calls this function after a disk batch that took so long that
@@ -117,40 +117,40 @@ static void take_loop_back(struct real_disk *disk)
 }
 
 /* Returns whether the loop should run short batches itself. With "auto", the number of processors decides. */
-static bool prefers_loop(const char *disk_jobs)
+static bool prefers_loop(const char *disk_batches)
 {
-    if (strcmp(disk_jobs, "auto") == 0)
+    if (strcmp(disk_batches, "auto") == 0)
         return process_get_limits(/* root */ "").processors <= FEW_PROCESSORS;
-    return strcmp(disk_jobs, "loop") == 0;
+    return strcmp(disk_batches, "loop") == 0;
 }
 
-enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*on_part)(void *arg), void *arg)
+enum err real_disk_start(struct real_disk *disk, const char *disk_batches, void (*on_part)(void *arg), void *arg)
 {
     mutex_init(&disk->lock);
     cond_init(&disk->changed);
     disk->on_part = on_part;
     disk->arg = arg;
-    disk->prefers_loop = prefers_loop(disk_jobs);
+    disk->prefers_loop = prefers_loop(disk_batches);
     return thread_start(&disk->thread, "lethe-disk", disk_thread_main, disk);
 }
 
 /* Returns whether the loop should run this batch itself: it may do so in general, the batch is short, and no batch that
  * it ran was slow recently. */
-static bool should_run_on_loop(const struct real_disk *disk, const struct node_disk_job *job)
+static bool should_run_on_loop(const struct real_disk *disk, const struct node_disk_batch *batch)
 {
-    return disk->prefers_loop && node_disk_is_short(job) && clock_mono_ms() >= disk->avoid_loop_until_ms;
+    return disk->prefers_loop && node_disk_is_short(batch) && clock_mono_ms() >= disk->avoid_loop_until_ms;
 }
 
-void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
+void real_disk_submit(struct real_disk *disk, struct node_disk_batch *batch)
 {
-    if (should_run_on_loop(disk, job)) {
-        disk->loop_job = job;
+    if (should_run_on_loop(disk, batch)) {
+        disk->loop_batch = batch;
         return;
     }
 
     mutex_lock(&disk->lock);
-    assert(disk->job == NULL);
-    disk->job = job;
+    assert(disk->batch == NULL);
+    disk->batch = batch;
     mutex_unlock(&disk->lock);
     cond_signal(&disk->changed);
 }
@@ -176,14 +176,14 @@ void real_disk_record_duration(struct real_disk *disk, enum node_disk_part part,
 bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
 {
     struct real *real = disk->arg;
-    struct node_disk_job *job = disk->loop_job;
-    if (job == NULL)
+    struct node_disk_batch *batch = disk->loop_batch;
+    if (batch == NULL)
         return false;
-    disk->loop_job = NULL;
+    disk->loop_batch = NULL;
 
     bool has_more_parts = true;
     while (has_more_parts) {
-        enum node_disk_part part = node_disk_next(job);
+        enum node_disk_part part = node_disk_next(batch);
 
         /* Every part except APPLY may block in a sync. Clients whose answers are ready should not wait for that, so
          * wake them first. */
@@ -195,19 +195,19 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
          * event loop (take_loop_if_hanging). This thread must then leave the state of the loop alone. */
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->loop_part_since_ms, began_us / 1000);
-        has_more_parts = node_disk_run(job);
+        has_more_parts = node_disk_run(batch);
         bool is_taken_over = atomic_exchange(&disk->loop_part_since_ms, 0) == 0;
         if (is_taken_over) {
             /* The threads have swapped roles. Run the remaining parts as the disk thread would, and then swap back. */
-            finish_job(disk, job, has_more_parts);
+            finish_batch(disk, batch, has_more_parts);
             take_loop_back(disk);
             return true;
         }
 
         uint64_t now_us = clock_mono_us();
         real_disk_record_duration(disk, part, now_us - began_us, now_us / 1000);
-        if (node_disk_done(node, job))
-            real->disk_job = NULL; /* that was the last part, so no batch is in progress */
+        if (node_disk_done(node, batch))
+            real->disk_batch = NULL; /* that was the last part, so no batch is in progress */
         if (has_more_parts)
             links_flush(real); /* send replies to other nodes now, because the next part may sync */
     }

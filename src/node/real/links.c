@@ -158,7 +158,7 @@ static struct cluster_standing get_standing(void *arg)
 static void on_contacted(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
 {
     struct real *real = arg;
-    node_called(real->node, from, name, identity);
+    node_peer_inbound(real->node, from, name, identity);
 }
 
 /* Called when this node refuses a blank node that has the name of `member`. Lets the node explain in `why` how that

@@ -55,46 +55,46 @@ static void world_wake(void *arg)
     net_loop_wake(real->loop);
 }
 
-static void world_disk_submit(void *arg, struct node_disk_job *job)
+static void world_disk_submit(void *arg, struct node_disk_batch *batch)
 {
     struct real *real = arg;
 
     /* Remember the batch, so that real_turn can report its finished parts to the node. */
-    real->disk_job = job;
-    real_disk_submit(&real->disk, job);
+    real->disk_batch = batch;
+    real_disk_submit(&real->disk, batch);
 }
 
 /* Starts the thread of a worker. Workers must be started in ascending order. The thread names are in the order of enum
- * node_background_lane, and all read threads share the last one. */
-static enum err real_start_lane(struct real *real, unsigned lane, struct why *why)
+ * node_background_worker, and all read threads share the last one. */
+static enum err real_start_worker(struct real *real, unsigned worker, struct why *why)
 {
     static const char *const names[] = {"lethe-back", "lethe-check", "lethe-compact", "lethe-flush", "lethe-rows"};
-    const char *name = names[MIN(lane, (unsigned)NODE_BACKGROUND_READ)];
-    if (real_background_start(&real->background[lane], name, world_wake, real) != OK)
+    const char *name = names[MIN(worker, (unsigned)NODE_BACKGROUND_READ)];
+    if (real_background_start(&real->background[worker], name, world_wake, real) != OK)
         return why_set(why, ERR_INTERNAL, "cannot start the thread '%s'", name);
-    real->lanes_count = lane + 1;
+    real->workers_count = worker + 1;
     return OK;
 }
 
 /* Passes a background task to the thread of its worker. */
-static void world_background_submit(void *arg, struct node_background_job *job)
+static void world_background_submit(void *arg, struct node_background_task *task)
 {
     struct real *real = arg;
-    enum node_background_lane lane = node_background_lane(job);
+    enum node_background_worker worker = node_background_worker(task);
     struct why why;
 
-    /* The workers below lanes_count have a thread. The others are read threads, which start on demand, because most
+    /* The workers below workers_count have a thread. The others are read threads, which start on demand, because most
      * nodes need only a few. The node always picks the lowest free one, so they start in order. */
-    assert(lane <= real->lanes_count);
-    bool needs_thread = lane == real->lanes_count;
-    if (needs_thread && real_start_lane(real, lane, &why) != OK) {
+    assert(worker <= real->workers_count);
+    bool needs_thread = worker == real->workers_count;
+    if (needs_thread && real_start_worker(real, worker, &why) != OK) {
         real_fatal(real, why.err, why.text);
-        node_background_abandon(real->node, job);
+        node_background_abandon(real->node, task);
         return;
     }
 
-    real->background_jobs[lane] = job;
-    real_background_submit(&real->background[lane], job);
+    real->background_tasks[worker] = task;
+    real_background_submit(&real->background[worker], task);
 }
 
 static bool world_pause_us(void *arg, uint64_t us)
@@ -199,10 +199,10 @@ static bool real_advance_stop(struct real *real)
 
     /* Wait until the calls, the disk batch and the background tasks have ended. Unless the node has failed, also wait
      * for the writes that are still due. */
-    bool has_background_job = false;
-    for (unsigned i = 0; i < real->lanes_count; i++)
-        has_background_job |= real->background_jobs[i] != NULL;
-    if (real->calls_ended_ms == 0 || real->disk_job != NULL || has_background_job)
+    bool has_background_task = false;
+    for (unsigned i = 0; i < real->workers_count; i++)
+        has_background_task |= real->background_tasks[i] != NULL;
+    if (real->calls_ended_ms == 0 || real->disk_batch != NULL || has_background_task)
         return false;
     if (!node_is_failed(real->node) && !node_is_idle(real->node))
         return false;
@@ -212,19 +212,19 @@ static bool real_advance_stop(struct real *real)
 }
 
 /* Tells the node what the disk thread and the workers have finished since the last turn. */
-static void report_finished_jobs(struct real *real)
+static void report_finished_work(struct real *real)
 {
-    struct node_disk_job *job = real->disk_job;
+    struct node_disk_batch *batch = real->disk_batch;
     for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--) {
-        bool was_last_part = node_disk_done(real->node, job);
+        bool was_last_part = node_disk_done(real->node, batch);
         if (was_last_part)
-            real->disk_job = NULL;
+            real->disk_batch = NULL;
     }
 
-    for (unsigned i = 0; i < real->lanes_count; i++) {
+    for (unsigned i = 0; i < real->workers_count; i++) {
         if (real_background_take_done(&real->background[i])) {
-            struct node_background_job *done = real->background_jobs[i];
-            real->background_jobs[i] = NULL; /* first, because the node may submit the worker's next task below */
+            struct node_background_task *done = real->background_tasks[i];
+            real->background_tasks[i] = NULL; /* first, because the node may submit the worker's next task below */
             real_watch_step(&real->watch);
             node_background_done(real->node, done);
         }
@@ -270,14 +270,14 @@ static uint64_t real_turn(void *arg)
     /* Each real_watch_step tells the watchdog (watch.c) that the loop makes progress. */
     real_watch_step(&real->watch);
 
-    report_finished_jobs(real);
+    report_finished_work(real);
     real_watch_step(&real->watch);
     node_turn(real->node);
     real_watch_step(&real->watch);
 
     /* If the turn has submitted a short disk batch, run it on this thread, which saves waking the disk thread. Its
      * results need another turn at once. */
-    bool did_job = real_disk_run_on_loop(&real->disk, real->node);
+    bool did_batch = real_disk_run_on_loop(&real->disk, real->node);
 
     bool has_stopped = real_advance_stop(real);
     node_notify_listener(real->node); /* reports ended calls and applied entries */
@@ -288,7 +288,7 @@ static uint64_t real_turn(void *arg)
 
     /* A time in the past asks for the next turn at once. It must not be 0, which would end the loop. */
     const uint64_t at_once_ms = 1;
-    uint64_t next_ms = did_job ? at_once_ms : next_turn_ms(real);
+    uint64_t next_ms = did_batch ? at_once_ms : next_turn_ms(real);
     return MAX(next_ms, at_once_ms);
 }
 
@@ -467,7 +467,7 @@ static void real_free(struct real *real)
     /* Stop the threads first, because they use the node and the store. */
     real_watch_stop(&real->watch);
     real_disk_stop(&real->disk);
-    for (unsigned i = 0; i < real->lanes_count; i++)
+    for (unsigned i = 0; i < real->workers_count; i++)
         real_background_stop(&real->background[i]);
 
     node_free(real->node);
@@ -490,8 +490,8 @@ static void real_free(struct real *real)
 static enum err real_start_background(struct real *real, struct why *why)
 {
     enum err err = OK;
-    for (unsigned lane = 0; err == OK && lane <= NODE_BACKGROUND_READ; lane++)
-        err = real_start_lane(real, lane, why);
+    for (unsigned worker = 0; err == OK && worker <= NODE_BACKGROUND_READ; worker++)
+        err = real_start_worker(real, worker, why);
     return err;
 }
 
@@ -535,7 +535,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
 
     /* Start the threads. The loop comes last, because it uses all the others. */
     if (err == OK) {
-        err = real_disk_start(&real->disk, options->disk_jobs, world_wake, real);
+        err = real_disk_start(&real->disk, options->disk_batches, world_wake, real);
         if (err != OK)
             err = why_set(&step_why, err, "cannot start the disk thread");
     }

@@ -42,29 +42,30 @@ void links_get_stats(void *arg, struct node_link_stats *ret); /* Thread: any */
 struct real_disk {
     struct thread thread;
     /* Thread: loop */
-    struct node_disk_job *loop_job;      /* the batch that the loop will run itself after this turn; NULL: none */
+    struct node_disk_batch *loop_batch;  /* the batch that the loop will run itself after this turn; NULL: none */
     uint64_t excess_us[NODE_DISK_PARTS]; /* by how much recent parts on the loop were too slow */
     uint64_t avoid_loop_until_ms;        /* until then, the disk thread runs all batches */
-    bool prefers_loop;                   /* by the option storage.disk_jobs */
+    bool prefers_loop;                   /* by the option storage.disk_batches */
     /* When the loop's thread began to run the current part of a batch; 0: it runs none. Whichever thread resets this to
      * 0 continues the event loop */
     atomic_uint_fast64_t loop_part_since_ms;
     atomic_bool is_loop_wanted_back; /* the loop's thread has finished the batch in which it hung */
     bool has_left_loop;              /* under lock: the disk thread has stopped running the loop */
     struct mutex lock;
-    struct cond changed;        /* signalled when batch, is_stopped or has_left_loop is set */
-    struct node_disk_job *job;  /* under lock; NULL: none */
-    bool is_stopped;            /* under lock */
-    atomic_uint parts_done;     /* parts that are completed, and not yet reported to the loop */
-    void (*on_part)(void *arg); /* called after each completed part. Thread: disk */
-    void *arg;                  /* borrowed */
+    struct cond changed;           /* signalled when batch, is_stopped or has_left_loop is set */
+    struct node_disk_batch *batch; /* under lock; NULL: none */
+    bool is_stopped;               /* under lock */
+    atomic_uint parts_done;        /* parts that are completed, and not yet reported to the loop */
+    void (*on_part)(void *arg);    /* called after each completed part. Thread: disk */
+    void *arg;                     /* borrowed */
 };
 
-/* Starts the disk thread. disk_jobs: the value of the option of that name. on_part is called after each finished part
+/* Starts the disk thread. disk_batches: the value of the option of that name. on_part is called after each finished part
  * of a batch, to wake the loop. */
-MUST_USE enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*on_part)(void *arg), void *arg);
+MUST_USE enum err real_disk_start(struct real_disk *disk, const char *disk_batches, void (*on_part)(void *arg),
+                                  void *arg);
 /* Passes the batch to the disk thread, or keeps it for real_disk_run_on_loop if that is faster. Thread: loop */
-void real_disk_submit(struct real_disk *disk, struct node_disk_job *job);
+void real_disk_submit(struct real_disk *disk, struct node_disk_batch *batch);
 /* Runs the batch that real_disk_submit has left to the loop, and reports its parts to the node. Returns false if there
  * was none. Thread: loop */
 bool real_disk_run_on_loop(struct real_disk *disk, struct node *node);
@@ -79,19 +80,19 @@ void real_disk_stop(struct real_disk *disk);
 struct real_background {
     struct thread thread;
     struct mutex lock;
-    struct cond has_job;
-    struct node_background_job *job; /* under lock; NULL: none */
-    bool is_stopped;                 /* under lock */
-    atomic_bool is_done;             /* the task has run, and the loop has not seen that yet */
-    void (*on_done)(void *arg);      /* Thread: background */
-    void *arg;                       /* borrowed */
+    struct cond has_task;
+    struct node_background_task *task; /* under lock; NULL: none */
+    bool is_stopped;                   /* under lock */
+    atomic_bool is_done;               /* the task has run, and the loop has not seen that yet */
+    void (*on_done)(void *arg);        /* Thread: background */
+    void *arg;                         /* borrowed */
 };
 
 /* Starts the thread, under this name. on_done is called after each task, to wake the loop. */
 MUST_USE enum err real_background_start(struct real_background *background, const char *name,
                                         void (*on_done)(void *arg), void *arg);
 /* Passes a task to the thread, which must have none. Thread: loop */
-void real_background_submit(struct real_background *background, struct node_background_job *job);
+void real_background_submit(struct real_background *background, struct node_background_task *task);
 bool real_background_take_done(struct real_background *background); /* returns and resets is_done. Thread: loop */
 void real_background_stop(struct real_background *background);      /* waits for the task, and ends the thread */
 
@@ -125,14 +126,14 @@ struct real {
     struct net *net; /* NULL: there are no other nodes */
     struct real_disk disk;
     struct real_watch watch;
-    struct real_background background[NODE_BACKGROUND_LANES];
-    unsigned lanes_count; /* number of workers whose thread is started. Thread: loop */
+    struct real_background background[NODE_BACKGROUND_WORKERS];
+    unsigned workers_count; /* number of workers whose thread is started. Thread: loop */
     /* The running task of each worker; NULL: none. Thread: loop */
-    struct node_background_job *background_jobs[NODE_BACKGROUND_LANES];
-    struct node_disk_job *disk_job;  /* the submitted disk batch; NULL: none. Thread: loop */
-    atomic_uint_fast64_t stop_at_ms; /* deadline that node_stop has set; 0: not stopping */
-    bool is_claimed;                 /* the loop thread has started. Thread: loop */
-    uint64_t calls_ended_ms;         /* when node_end_calls was called; 0: not yet. Thread: loop */
+    struct node_background_task *background_tasks[NODE_BACKGROUND_WORKERS];
+    struct node_disk_batch *disk_batch; /* the submitted disk batch; NULL: none. Thread: loop */
+    atomic_uint_fast64_t stop_at_ms;    /* deadline that node_stop has set; 0: not stopping */
+    bool is_claimed;                    /* the loop thread has started. Thread: loop */
+    uint64_t calls_ended_ms;            /* when node_end_calls was called; 0: not yet. Thread: loop */
     atomic_bool is_failed;
     bool is_clean_stop;          /* node_stop has shut the node down cleanly */
     struct certificate_key *key; /* owned */

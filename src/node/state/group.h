@@ -81,7 +81,7 @@ struct group {
 
     /* Set by members/. The replica set has the voters that the member table assigns to the slot. reported_leader: the
      * node that has announced that it leads the slot; a node without a replica uses it instead of `leader`. */
-    struct members_place place;
+    struct members_replica_set replica_set;
     node_id reported_leader;
 
     /* What disk.c last passed to raft_may_lead: whether this node may lead, and its free disk space */

@@ -144,9 +144,9 @@ node_id group_node_to_ask(const struct group *group)
         return group->leader;
 
     /* No leader is known to be up. Ask a node that the member table assigns to the slot. */
-    for (uint8_t i = 0; i < group->place.count; i++)
-        if (is_other_and_up(node, group->place.ids[i]))
-            return group->place.ids[i];
+    for (uint8_t i = 0; i < group->replica_set.count; i++)
+        if (is_other_and_up(node, group->replica_set.ids[i]))
+            return group->replica_set.ids[i];
 
     /* All of them seem to be down. Fall back to the leader that Raft knows, if any. */
     return other_leader;

@@ -295,7 +295,7 @@ static void store_trusted(struct node *node)
     buf_put_le64(&value, time->trusted_ms);
 
     /* The value belongs to the whole node, and is stored under slot 0. */
-    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_TIME, buf_bytes(&value));
+    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_TIME, buf_bytes(&value));
     disk_want_sync(node);
     buf_done(&value);
 

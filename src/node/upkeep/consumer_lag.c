@@ -21,7 +21,7 @@ struct consumer_lag {
     struct node *node;
     struct msg_query consumers_query;
     struct node_call call;
-    struct node_background_job job;
+    struct node_background_task task;
     bool is_busy; /* the call or the task is pending, and owns `found` and `has_succeeded` */
     bool has_succeeded;
     struct oldest found, last_result; /* results of the running measurement, and of the last successful one */
@@ -56,9 +56,9 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
 }
 
 /* Takes the consumers from the call's answer, and measures each slot that this node leads. Thread: background */
-static void measure_slots(struct node_background_job *job)
+static void measure_slots(struct node_background_task *task)
 {
-    struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
+    struct consumer_lag *lag = CONTAINER_OF(task, struct consumer_lag, task);
     struct node *node = lag->node;
     struct msg_answer answer;
     struct arena arena;
@@ -77,21 +77,21 @@ static void measure_slots(struct node_background_job *job)
 
 /* Frees the call's result, and allows the next measurement. Also called instead of publish_result if the node stops
  * first. */
-static void end_measurement(struct node_background_job *job)
+static void end_measurement(struct node_background_task *task)
 {
-    struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
+    struct consumer_lag *lag = CONTAINER_OF(task, struct consumer_lag, task);
     node_call_free_result(&lag->call);
     lag->is_busy = false;
 }
 
 /* Called on the node's event loop after measure_slots. Makes the result the one that the metrics report. If slot 0
  * could not be read, the previous result stays. */
-static void publish_result(struct node_background_job *job)
+static void publish_result(struct node_background_task *task)
 {
-    struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
+    struct consumer_lag *lag = CONTAINER_OF(task, struct consumer_lag, task);
     if (lag->has_succeeded)
         lag->last_result = lag->found;
-    end_measurement(job);
+    end_measurement(task);
 }
 
 /* Called when the READ call for the consumers has ended. Unless it has failed, starts the measurement in the
@@ -99,12 +99,12 @@ static void publish_result(struct node_background_job *job)
 static void on_consumers_read(struct node_call *call, void *arg)
 {
     struct consumer_lag *lag = arg;
-    lag->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CHECK, .run = measure_slots, .done = publish_result, .forget = end_measurement};
+    lag->task = (struct node_background_task){
+        .worker = NODE_BACKGROUND_CHECK, .run = measure_slots, .done = publish_result, .forget = end_measurement};
     if (call->err == OK)
-        background_submit(lag->node, &lag->job);
+        background_submit(lag->node, &lag->task);
     else
-        end_measurement(&lag->job);
+        end_measurement(&lag->task);
 }
 
 /* Called once a second. Starts a measurement every NODE_CONSUMERS_INTERVAL_MS. */

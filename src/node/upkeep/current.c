@@ -34,6 +34,6 @@ void current_each_second(struct group *group, uint64_t time_ms)
     /* Date the record back to when the replica last had every committed entry. stale_ticks counts only whole ticks, so
      * add 1: the stored time may be too early, but must not be too late. */
     uint64_t stale_ms = (status.stale_ticks + 1) * node->options.tick_ms;
-    store_put_current(disk_batch(node), group->slot, (struct row_current){group->applied, time_ms - stale_ms});
+    store_put_current(disk_write_batch(node), group->slot, (struct row_current){group->applied, time_ms - stale_ms});
     upkeep->current_ms = node->now_ms;
 }

@@ -101,30 +101,30 @@ static enum err find_front(struct node *node, slot_id slot, raft_index known, ra
 }
 
 /* Does the first search of a term for the front, which prepare_front has started. Thread: background */
-static void search_run(struct node_background_job *job)
+static void search_run(struct node_background_task *task)
 {
-    struct removed_front *front = CONTAINER_OF(job, struct removed_front, job);
+    struct removed_front *front = CONTAINER_OF(task, struct removed_front, task);
     struct msg_slot_state state;
     front->found = 0;
-    enum err err = msg_get_slot_state(job->node->msg, front->slot, &state, NULL);
+    enum err err = msg_get_slot_state(task->node->msg, front->slot, &state, NULL);
     if (err == OK)
-        err = find_front(job->node, front->slot, /* known */ 0, state.floor, &front->found);
+        err = find_front(task->node, front->slot, /* known */ 0, state.floor, &front->found);
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 
 /* Called on the loop after search_run. From now on, known_front returns the result, if the term is still the same. */
-static void search_done(struct node_background_job *job)
+static void search_done(struct node_background_task *task)
 {
-    struct removed_front *front = CONTAINER_OF(job, struct removed_front, job);
+    struct removed_front *front = CONTAINER_OF(task, struct removed_front, task);
     front->is_searching = false;
     front->term = front->search_term;
     front->index = front->found;
 }
 
 /* Called instead of search_done if the node stops first. */
-static void search_forget(struct node_background_job *job)
+static void search_forget(struct node_background_task *task)
 {
-    CONTAINER_OF(job, struct removed_front, job)->is_searching = false;
+    CONTAINER_OF(task, struct removed_front, task)->is_searching = false;
 }
 
 /* Prefetches the slot's state, for prepare_front. */
@@ -165,9 +165,9 @@ static bool prepare_front(struct group *group)
     front->is_searching = true;
     front->slot = group->slot;
     front->search_term = group->term;
-    front->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CHECK, .run = search_run, .done = search_done, .forget = search_forget};
-    background_submit(group->node, &front->job);
+    front->task = (struct node_background_task){
+        .worker = NODE_BACKGROUND_CHECK, .run = search_run, .done = search_done, .forget = search_forget};
+    background_submit(group->node, &front->task);
     return false;
 }
 

@@ -89,7 +89,7 @@ struct expiry {
     bool may_have_work;            /* a slot may have something to do now */
     uint32_t proposals_since_wait; /* commands proposed since expiry last waited for its commands to be applied */
 
-    struct node_background_job job;
+    struct node_background_task task;
     /* While is_step_running, the background thread owns the fields below.
      * is_step_obsolete: the step's schedule was discarded. */
     bool is_step_running, is_step_obsolete;
@@ -264,13 +264,13 @@ static enum err drop_damaged_commands(const struct group *group, struct msg_expi
 }
 
 /* Finds the expired messages of the channels in the query, and checks the commands for them. Thread: background */
-static void step_run(struct node_background_job *job)
+static void step_run(struct node_background_task *task)
 {
-    struct expiry *expiry = CONTAINER_OF(job, struct expiry, job);
+    struct expiry *expiry = CONTAINER_OF(task, struct expiry, task);
     struct msg_expired *found = &expiry->found;
-    expiry->err = msg_find_expired(job->node->msg, &expiry->query, &expiry->arena, found, &expiry->why);
+    expiry->err = msg_find_expired(task->node->msg, &expiry->query, &expiry->arena, found, &expiry->why);
     for (uint32_t i = 0; expiry->err == OK && i < found->count; i++)
-        expiry->err = drop_damaged_commands(&job->node->groups[expiry->query.slot], &found->channels[i], &expiry->why);
+        expiry->err = drop_damaged_commands(&task->node->groups[expiry->query.slot], &found->channels[i], &expiry->why);
 }
 
 /* ---- the result of a step -------------------------------------------------------------------- */
@@ -416,10 +416,10 @@ static bool is_fatal(const struct group *group, enum err err)
 }
 
 /* Called on the loop after step_run. Acts on the step's result, if it still applies. */
-static void step_done(struct node_background_job *job)
+static void step_done(struct node_background_task *task)
 {
-    struct expiry *expiry = CONTAINER_OF(job, struct expiry, job);
-    struct node *node = job->node;
+    struct expiry *expiry = CONTAINER_OF(task, struct expiry, task);
+    struct node *node = task->node;
     struct group *group = &node->groups[expiry->query.slot];
     struct schedule *schedule = schedule_of(group);
     expiry->is_step_running = false;
@@ -443,9 +443,9 @@ static void step_done(struct node_background_job *job)
 }
 
 /* Called instead of step_done if the node stops first. */
-static void step_forget(struct node_background_job *job)
+static void step_forget(struct node_background_task *task)
 {
-    CONTAINER_OF(job, struct expiry, job)->is_step_running = false;
+    CONTAINER_OF(task, struct expiry, task)->is_step_running = false;
 }
 
 /* ---- the next step --------------------------------------------------------------------------- */
@@ -465,7 +465,7 @@ static void end_restore_wait(struct group *group)
         return;
 
     group->awaits_expiry_after_restore = false;
-    store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
+    store_put_slot_value(disk_write_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
 
     /* Publish the change to other threads, and answer the reads that have waited. */
     group_mark_stats_stale(group);
@@ -571,7 +571,7 @@ static bool begin_step(struct group *group)
 
     expiry->is_step_running = true;
     expiry->is_step_obsolete = false;
-    background_submit(node, &expiry->job);
+    background_submit(node, &expiry->task);
     return true;
 }
 
@@ -708,8 +708,8 @@ struct expiry *expiry_new(uint32_t slots)
     struct expiry *expiry = alloc_zero(sizeof(*expiry));
     expiry->slots = alloc_array(slots, sizeof(*expiry->slots));
     expiry->may_have_work = true;
-    expiry->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CATCHUP, .run = step_run, .done = step_done, .forget = step_forget};
+    expiry->task = (struct node_background_task){
+        .worker = NODE_BACKGROUND_CATCHUP, .run = step_run, .done = step_done, .forget = step_forget};
     arena_init(&expiry->arena);
     return expiry;
 }

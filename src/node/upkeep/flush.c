@@ -18,7 +18,7 @@
 enum { FULL_LOG_MS = 60000 }; /* interval of the log line about a disk that is too full for a flush */
 
 struct flush {
-    struct node_background_job job;
+    struct node_background_task task;
     bool is_busy;
     uint64_t retry_ms; /* the time of the next attempt, after the disk was full; 0: none */
     enum err err;      /* the background thread sets err and why */
@@ -37,19 +37,19 @@ void flush_free(struct flush *flush)
 }
 
 /* Does the flush. Thread: background */
-static void flush_run(struct node_background_job *job)
+static void flush_run(struct node_background_task *task)
 {
-    struct flush *flush = CONTAINER_OF(job, struct flush, job);
+    struct flush *flush = CONTAINER_OF(task, struct flush, task);
     FAILPOINT("flush.begin");
-    flush->err = store_flush(job->node->store, &flush->why);
+    flush->err = store_flush(task->node->store, &flush->why);
     FAILPOINT("flush.end");
 }
 
 /* Called on the node's event loop after flush_run. Schedules a retry if the disk was full. Any other error stops the
  * node. */
-static void flush_done(struct node_background_job *job)
+static void flush_done(struct node_background_task *task)
 {
-    struct flush *flush = CONTAINER_OF(job, struct flush, job);
+    struct flush *flush = CONTAINER_OF(task, struct flush, task);
     assert(flush->is_busy);
     flush->is_busy = false;
 
@@ -57,16 +57,16 @@ static void flush_done(struct node_background_job *job)
     if (flush->err == ERR_DISK_FULL) {
         log_every(FULL_LOG_MS, LOG_LEVEL_WARN, "node", "cannot write the rows in memory to a table, trying again",
                   "detail=%s", LOG_QUOTED(flush->why.text));
-        flush->retry_ms = job->node->now_ms + NODE_SECOND_MS;
+        flush->retry_ms = task->node->now_ms + NODE_SECOND_MS;
     } else if (flush->err != OK) {
-        node_fail(job->node, flush->err, flush->why.text);
+        node_fail(task->node, flush->err, flush->why.text);
     }
 }
 
 /* Called instead of flush_done if the node stops first. */
-static void flush_forget(struct node_background_job *job)
+static void flush_forget(struct node_background_task *task)
 {
-    CONTAINER_OF(job, struct flush, job)->is_busy = false;
+    CONTAINER_OF(task, struct flush, task)->is_busy = false;
 }
 
 void flush_tick(struct node *node)
@@ -81,7 +81,7 @@ void flush_tick(struct node *node)
 
     flush->is_busy = true;
     flush->retry_ms = 0;
-    flush->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_FLUSH, .run = flush_run, .done = flush_done, .forget = flush_forget};
-    background_submit(node, &flush->job);
+    flush->task = (struct node_background_task){
+        .worker = NODE_BACKGROUND_FLUSH, .run = flush_run, .done = flush_done, .forget = flush_forget};
+    background_submit(node, &flush->task);
 }

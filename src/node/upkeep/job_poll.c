@@ -54,7 +54,7 @@ struct job_poll {
     uint64_t asked_ms;
     struct msg_query query;
     struct node_call call;
-    struct node_background_job background;
+    struct node_background_task background;
 };
 
 static void ask_slot(struct job_poll *poll);
@@ -98,7 +98,7 @@ static void end_poll(struct job_poll *poll)
 
 /* Reads which jobs poll->asked_slot awaits, and widens the period poll->awaited_so_far to include the times at which
  * they began. Thread: background */
-static void read_awaited_jobs(struct node_background_job *background)
+static void read_awaited_jobs(struct node_background_task *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
     struct msg_answer answer;
@@ -115,7 +115,7 @@ static void read_awaited_jobs(struct node_background_job *background)
 }
 
 /* Frees the call's result, and allows the next read. Also called instead of read_done if the node stops first. */
-static void release_read(struct node_background_job *background)
+static void release_read(struct node_background_task *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
     node_call_free_result(&poll->call);
@@ -124,7 +124,7 @@ static void release_read(struct node_background_job *background)
 
 /* Called on the node's event loop after read_awaited_jobs has processed the reply of poll->asked_slot. Asks the next
  * slot, or ends the poll after the last one. If the read has failed, job_poll_each_second asks the same slot again. */
-static void read_done(struct node_background_job *background)
+static void read_done(struct node_background_task *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
     release_read(background);
@@ -146,8 +146,8 @@ static void read_done(struct node_background_job *background)
 static void on_call_done(struct node_call *call, void *arg)
 {
     struct job_poll *poll = arg;
-    poll->background = (struct node_background_job){
-        .lane = NODE_BACKGROUND_READ, .run = read_awaited_jobs, .done = read_done, .forget = release_read};
+    poll->background = (struct node_background_task){
+        .worker = NODE_BACKGROUND_READ, .run = read_awaited_jobs, .done = read_done, .forget = release_read};
     if (call->err == OK)
         background_submit(poll->node, &poll->background);
     else

@@ -243,7 +243,7 @@ static void remove_configs(struct group *group, raft_index to)
     /* The newest configuration at or before the new base stays: it is the one that the log begins with. */
     uint32_t drop = 0;
     while (drop + 1 < group->config_rows_count && group->config_rows[drop + 1] <= to) {
-        store_remove_config(disk_batch(group->node), group->slot, group->config_rows[drop]);
+        store_remove_config(disk_write_batch(group->node), group->slot, group->config_rows[drop]);
         drop++;
     }
 
@@ -268,7 +268,7 @@ static bool start_compaction(struct group *group, raft_index to, raft_index min_
     if (term == 0) /* the new base needs a term, and the Raft core knows none */
         return false;
 
-    store_compact_prefix(disk_batch(group->node), group->slot, to, term);
+    store_compact_prefix(disk_write_batch(group->node), group->slot, to, term);
     remove_configs(group, to);
     disk_add_compaction(group->node, group->slot, to);
     upkeep_of(group)->compacting_index = to;
@@ -317,7 +317,7 @@ void group_log_save_commit(struct group *group)
 
     /* The removal of a replica stores a later commit index itself, which must not be overwritten. */
     if (group->commit > upkeep->saved_commit && group->state != REPLICA_REMOVING) {
-        store_put_hard_state(disk_batch(group->node), group->slot,
+        store_put_hard_state(disk_write_batch(group->node), group->slot,
                              &(struct raftlog_state){group->term, group->vote, group->commit});
         upkeep->saved_commit = group->commit;
     }

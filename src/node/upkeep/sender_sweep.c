@@ -48,7 +48,7 @@ struct sender_sweep {
 
     /* While is_busy, the background thread owns `search` and the fields below. */
     bool is_busy;
-    struct node_background_job job;
+    struct node_background_task task;
     struct msg_swept found;
     enum err err;
     struct why why;
@@ -158,15 +158,15 @@ static struct command command_of(const struct sender_sweep *sweep)
 
 /* Finds the next names to remove. If there are any, checks that the command that removes them would not halt the slot
  * on a damaged row. Thread: background */
-static void step_run(struct node_background_job *job)
+static void step_run(struct node_background_task *task)
 {
-    struct sender_sweep *sweep = CONTAINER_OF(job, struct sender_sweep, job);
+    struct sender_sweep *sweep = CONTAINER_OF(task, struct sender_sweep, task);
     sweep->err = msg_sweep_step(sweep->search, &sweep->found, &sweep->why);
     if (sweep->err != OK || sweep->found.command.users_count == 0)
         return;
 
     const struct command command = command_of(sweep);
-    sweep->err = upkeep_check_command(&job->node->groups[sweep->slot], &command, &sweep->why);
+    sweep->err = upkeep_check_command(&task->node->groups[sweep->slot], &command, &sweep->why);
 }
 
 /* Proposes the command that a step has found. If it is not proposed, the next step finds it again. */
@@ -198,14 +198,14 @@ static void propose(struct sender_sweep *sweep, struct group *group)
 
 /* Called on the node's event loop after step_run. Proposes the step's command, or ends the sweep and begins the next
  * one. */
-static void step_done(struct node_background_job *job)
+static void step_done(struct node_background_task *task)
 {
-    struct sender_sweep *sweep = CONTAINER_OF(job, struct sender_sweep, job);
-    struct group *group = &job->node->groups[sweep->slot];
+    struct sender_sweep *sweep = CONTAINER_OF(task, struct sender_sweep, task);
+    struct group *group = &task->node->groups[sweep->slot];
     sweep->is_busy = false;
 
     if (sweep->err == ERR_DISK_FAILED)
-        node_fail(job->node, sweep->err, sweep->why.text);
+        node_fail(task->node, sweep->err, sweep->why.text);
     if (sweep->err == ERR_DISK_FAILED || !can_continue(sweep, group)) {
         end_sweep(sweep);
         return;
@@ -216,7 +216,7 @@ static void step_done(struct node_background_job *job)
      * index equals swept_at_index, so reset that field. */
     if (sweep->err != OK || sweep->found.has_damage) {
         sweep->slot_when_done.swept_at_index = 0;
-        damage_found(job->node, group->slot);
+        damage_found(task->node, group->slot);
     }
 
     /* Record a finished sweep as done for this period. Do the same for a failed sweep, which would otherwise begin
@@ -224,16 +224,16 @@ static void step_done(struct node_background_job *job)
     if (sweep->err != OK || sweep->found.is_done) {
         sweep->slots[sweep->slot] = sweep->slot_when_done;
         end_sweep(sweep);
-        begin_next_due_sweep(job->node, sweep);
+        begin_next_due_sweep(task->node, sweep);
     } else if (sweep->found.command.users_count > 0 && can_continue(sweep, group)) {
         propose(sweep, group);
     }
 }
 
 /* Called instead of step_done if the node stops first. */
-static void step_forget(struct node_background_job *job)
+static void step_forget(struct node_background_task *task)
 {
-    CONTAINER_OF(job, struct sender_sweep, job)->is_busy = false;
+    CONTAINER_OF(task, struct sender_sweep, task)->is_busy = false;
 }
 
 void sender_sweep_turn(struct node *node)
@@ -247,7 +247,7 @@ void sender_sweep_turn(struct node *node)
         end_sweep(sweep);
     } else if (group->applied >= sweep->awaited_index && node->now_ms >= sweep->retry_ms) {
         sweep->is_busy = true;
-        background_submit(node, &sweep->job);
+        background_submit(node, &sweep->task);
     }
 }
 
@@ -255,8 +255,8 @@ struct sender_sweep *sender_sweep_new(uint32_t slots)
 {
     struct sender_sweep *sweep = alloc_zero(sizeof(*sweep));
     sweep->slots = alloc_array(slots, sizeof(*sweep->slots));
-    sweep->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CATCHUP, .run = step_run, .done = step_done, .forget = step_forget};
+    sweep->task = (struct node_background_task){
+        .worker = NODE_BACKGROUND_CATCHUP, .run = step_run, .done = step_done, .forget = step_forget};
     return sweep;
 }
 

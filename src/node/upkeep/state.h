@@ -23,7 +23,7 @@ struct removed_front {
 
     /* The first search of a term. While is_searching, the background thread owns the fields after it. */
     bool is_searching;
-    struct node_background_job job;
+    struct node_background_task task;
     slot_id slot;
     raft_term search_term;
     raft_index found;

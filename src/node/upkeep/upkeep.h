@@ -59,7 +59,7 @@ void group_log_save_commit(struct group *group);
 /* Discards what is known about the ages and sizes of the entries. Call it when the log was replaced. */
 void group_log_reset(struct group *group);
 /* Removes the applied entries of a replica that is being removed, with the Raft configurations that only they need.
- * batch must be the node's disk_batch. Call group_log_reset afterwards, to empty the rest of the log. */
+ * batch must be the node's disk_write_batch. Call group_log_reset afterwards, to empty the rest of the log. */
 void group_log_remove_applied(struct group *group, struct store_batch *batch);
 /* Starts to remove the entries through `to`, which must be applied, so that deleted messages in them can leave the
  * disk. With waits_for_members, first waits until the members that are up have received them. Returns NULL once the

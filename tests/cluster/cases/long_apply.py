@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A node needs more than 30 seconds for one disk job, because its entries are expensive. The disk works, so the node
+"""A node needs more than 30 seconds for one disk batch, because its entries are expensive. The disk works, so the node
 must not exit. The batch is the one after the first elections, which has an entry for each slot."""
 from tests.lib import PATIENCE
 from tests.lib.context import expect, wait_until
 from tests.lib.members import ask
 
-TITLE = "a disk job that keeps applying entries is not taken for a stuck disk"
+TITLE = "a disk batch that keeps applying entries is not taken for a stuck disk"
 CI_SECONDS = 0
 SECONDS = 50
 SLOW_ENTRIES = (12, 11, 10)  # descending, because the first failpoint that is due hides the others

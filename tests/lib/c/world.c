@@ -278,11 +278,11 @@ void world_crash(struct world *world, node_id id, int64_t keep)
     struct machine *machine = &world->machines[id];
     if (machine->node == NULL)
         return;
-    if (machine->job != NULL) { /* ends with the process */
-        node_disk_abandon(machine->node, machine->job);
-        machine->job = NULL;
+    if (machine->batch != NULL) { /* ends with the process */
+        node_disk_abandon(machine->node, machine->batch);
+        machine->batch = NULL;
     }
-    for (unsigned i = 0; i < NODE_BACKGROUND_LANES; i++) {
+    for (unsigned i = 0; i < NODE_BACKGROUND_WORKERS; i++) {
         if (machine->background[i] != NULL) {
             node_background_abandon(machine->node, machine->background[i]);
             machine->background[i] = NULL;
@@ -353,16 +353,16 @@ void machine_turn(struct machine *machine)
 bool machine_disk(struct machine *machine, bool is_lost)
 {
     struct world *world = machine->world;
-    struct node_disk_job *job = machine->job;
-    if (job == NULL)
+    struct node_disk_batch *batch = machine->batch;
+    if (batch == NULL)
         return false;
-    enum node_disk_part part = node_disk_next(job);
+    enum node_disk_part part = node_disk_next(batch);
     if (part == NODE_DISK_PARTS) /* all parts are complete, but the process ended before the node learned
                           * of the last one */
         return false;
     uint64_t waits = memdisk_waits(machine->disk);
     memdisk_bypass_cache(machine->disk, false);
-    (void)node_disk_run(job);
+    (void)node_disk_run(batch);
     memdisk_bypass_cache(machine->disk, true);
     machine->disk_waits = memdisk_waits(machine->disk) - waits;
     struct why why;
@@ -372,9 +372,9 @@ bool machine_disk(struct machine *machine, bool is_lost)
         world->observer->disk_ran(machine, part);
     if (is_lost)
         return true;
-    if (node_disk_done(machine->node, job))
-        machine->job = NULL;
-    machine->job_due_us = world->now_us + machine->slow_ms * 1000;
+    if (node_disk_done(machine->node, batch))
+        machine->batch = NULL;
+    machine->batch_due_us = world->now_us + machine->slow_ms * 1000;
     machine->is_moved = true;
     return true;
 }
@@ -386,37 +386,37 @@ void machine_slow_reads(struct machine *machine, uint64_t ms, uint32_t n)
     memdisk_bypass_cache(machine->disk, true);
 }
 
-void machine_delay_read(struct machine *machine, unsigned lane)
+void machine_delay_read(struct machine *machine, unsigned worker)
 {
     struct world *world = machine->world;
-    bool is_slow = lane >= NODE_BACKGROUND_READ && machine->read_ms != 0;
-    machine->read_due_us[lane] = is_slow ? world->now_us + rng_below(&world->rng, machine->read_ms * 1000) : 0;
+    bool is_slow = worker >= NODE_BACKGROUND_READ && machine->read_ms != 0;
+    machine->read_due_us[worker] = is_slow ? world->now_us + rng_below(&world->rng, machine->read_ms * 1000) : 0;
 }
 
-static bool is_due(const struct machine *machine, unsigned lane)
+static bool is_due(const struct machine *machine, unsigned worker)
 {
-    return machine->background[lane] != NULL && machine->read_due_us[lane] <= machine->world->now_us &&
-           (lane < NODE_BACKGROUND_READ || !machine->are_reads_stalled);
+    return machine->background[worker] != NULL && machine->read_due_us[worker] <= machine->world->now_us &&
+           (worker < NODE_BACKGROUND_READ || !machine->are_reads_stalled);
 }
 
 bool machine_background(struct machine *machine)
 {
-    unsigned lane = 0;
-    while (lane < NODE_BACKGROUND_LANES && !is_due(machine, lane))
-        lane++;
-    if (lane == NODE_BACKGROUND_LANES)
+    unsigned worker = 0;
+    while (worker < NODE_BACKGROUND_WORKERS && !is_due(machine, worker))
+        worker++;
+    if (worker == NODE_BACKGROUND_WORKERS)
         return false;
-    struct node_background_job *job = machine->background[lane];
-    if (!machine->has_read[lane]) {
+    struct node_background_task *task = machine->background[worker];
+    if (!machine->has_read[worker]) {
         memdisk_bypass_cache(machine->disk, false);
-        node_background_run(job);
+        node_background_run(task);
         memdisk_bypass_cache(machine->disk, true);
-        machine->has_read[lane] = true;
-        machine_delay_read(machine, lane);
+        machine->has_read[worker] = true;
+        machine_delay_read(machine, worker);
     }
-    if (is_due(machine, lane)) {
-        machine->background[lane] = NULL; /* node_background_done may start the next one */
-        node_background_done(machine->node, job);
+    if (is_due(machine, worker)) {
+        machine->background[worker] = NULL; /* node_background_done may start the next one */
+        node_background_done(machine->node, task);
         machine->is_moved = true;
     }
     return true;

@@ -46,17 +46,17 @@ struct machine {
     struct node *node; /* NULL: the process is down */
     enum err fatal;    /* why the node stopped by itself; OK: it did not */
 
-    struct node_disk_job *job; /* with the disk thread */
-    struct node_background_job *background[NODE_BACKGROUND_LANES];
-    uint64_t job_due_us; /* when the next part of the job is complete, by the world's clock */
-    uint64_t slow_ms;    /* time that each part takes */
+    struct node_disk_batch *batch; /* with the disk thread */
+    struct node_background_task *background[NODE_BACKGROUND_WORKERS];
+    uint64_t batch_due_us; /* when the next part of the batch is complete, by the world's clock */
+    uint64_t slow_ms;      /* time that each part takes */
     bool is_disk_stalled, is_background_stalled;
-    /* machine_slow_reads. A job of a read lane runs at some time, and is reported at a later one. */
+    /* machine_slow_reads. A task of a read thread runs at some time, and is reported at a later one. */
     uint64_t read_ms;
-    uint64_t read_due_us[NODE_BACKGROUND_LANES];
-    bool has_read[NODE_BACKGROUND_LANES];
+    uint64_t read_due_us[NODE_BACKGROUND_WORKERS];
+    bool has_read[NODE_BACKGROUND_WORKERS];
     bool are_reads_stalled;
-    uint64_t disk_waits; /* for tables, in the part of a disk job that ran last */
+    uint64_t disk_waits; /* for tables, in the part of a disk batch that ran last */
     bool is_paused;      /* the process is suspended */
     bool is_asleep;      /* the whole machine is suspended: its monotonic clock stands still */
     bool is_alone;       /* its cluster.members names only itself, from the next start on */
@@ -94,7 +94,7 @@ struct machine {
     const char *cluster_id; /* its answer to such a query; borrowed */
 
     struct history *history; /* the simulator's; NULL in unit tests */
-    uint64_t paused_us;      /* background jobs have asked to wait this long */
+    uint64_t paused_us;      /* background tasks have asked to wait this long */
 };
 
 /* Faults of the network while world_run delivers packets. */
@@ -198,14 +198,14 @@ enum err machine_open_store(struct machine *machine, bool accept_short_log, stru
  * its disk failed. */
 bool machine_lose_row(struct machine *machine, slot_id slot, struct channel channel, uint64_t seq);
 void machine_turn(struct machine *machine);
-/* Executes one part of the disk thread's job. Returns false if there is none. is_lost: the
+/* Executes one part of the disk thread's batch. Returns false if there is none. is_lost: the
  * process ends before the node learns of it. */
 bool machine_disk(struct machine *machine, bool is_lost);
-/* The store's cache is empty, and loses a block at every n-th read (memdisk_set_cache). Each job of a read thread takes up
- * to 2 * ms. Only the reads of disk jobs and background jobs fill the cache. */
+/* The store's cache is empty, and loses a block at every n-th read (memdisk_set_cache). Each task of a read thread takes
+ * up to 2 * ms. Only the reads of disk batches and background tasks fill the cache. */
 void machine_slow_reads(struct machine *machine, uint64_t ms, uint32_t n);
-void machine_delay_read(struct machine *machine, unsigned lane); /* draws read_due_us */
-bool machine_background(struct machine *machine);                /* executes one background job; false: there is none */
+void machine_delay_read(struct machine *machine, unsigned worker); /* draws read_due_us */
+bool machine_background(struct machine *machine); /* executes one background task; false: there is none */
 
 /* ---- world_time.c ------------------------------------------------------------------------------ */
 void world_advance(struct world *world, uint64_t us); /* only advances clocks */

@@ -103,7 +103,8 @@ static void hear_call(struct machine *machine, const struct machine *other)
         return;
     const struct members_row *row = members_find(node_members(other->node), machine->id);
     if (row != NULL && members_is_live(row))
-        node_called(machine->node, other->id, machine->world->members[other->id - 1].name, node_identity(other->node));
+        node_peer_inbound(machine->node, other->id, machine->world->members[other->id - 1].name,
+                          node_identity(other->node));
 }
 
 /* This node connects to the address of a member again and again. The refusal has the identity of the node there. */

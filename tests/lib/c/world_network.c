@@ -210,24 +210,24 @@ static void face_wake(void *arg)
     ((struct machine *)arg)->is_woken = true;
 }
 
-static void face_disk_submit(void *arg, struct node_disk_job *job)
+static void face_disk_submit(void *arg, struct node_disk_batch *batch)
 {
     struct machine *machine = arg;
-    assert(machine->job == NULL);
+    assert(machine->batch == NULL);
     if (machine->fatal != OK)
         world_fail(machine->world, "I10: node %llu writes after it failed", LLU(machine->id));
-    machine->job = job;
-    machine->job_due_us = machine->world->now_us + machine->slow_ms * 1000;
+    machine->batch = batch;
+    machine->batch_due_us = machine->world->now_us + machine->slow_ms * 1000;
 }
 
-static void face_background_submit(void *arg, struct node_background_job *job)
+static void face_background_submit(void *arg, struct node_background_task *task)
 {
     struct machine *machine = arg;
-    struct node_background_job **at = &machine->background[node_background_lane(job)];
+    struct node_background_task **at = &machine->background[node_background_worker(task)];
     assert(*at == NULL);
-    *at = job;
-    machine->has_read[node_background_lane(job)] = false;
-    machine_delay_read(machine, node_background_lane(job));
+    *at = task;
+    machine->has_read[node_background_worker(task)] = false;
+    machine_delay_read(machine, node_background_worker(task));
 }
 
 static bool is_open(struct machine *machine, node_id to)
@@ -342,7 +342,7 @@ static void face_flush(void *arg)
     (void)arg;
 }
 
-/* Time does not advance during a job, so nodes have no limit on reads per second here. */
+/* Time does not advance during a task, so nodes have no limit on reads per second here. */
 static bool face_pause_us(void *arg, uint64_t us)
 {
     struct machine *machine = arg;

@@ -52,7 +52,7 @@ static bool machine_move(struct machine *machine, const bool in[WORLD_NODES_MAX 
 {
     struct world *world = machine->world;
     bool did = machine->is_woken || machine->is_moved;
-    if (machine->job != NULL && !machine->is_disk_stalled && machine->job_due_us <= world->now_us)
+    if (machine->batch != NULL && !machine->is_disk_stalled && machine->batch_due_us <= world->now_us)
         did |= machine_disk(machine, false);
     if (!machine->is_background_stalled && machine->fatal == OK)
         did |= machine_background(machine);
@@ -111,12 +111,12 @@ static uint64_t machine_next_us(struct machine *machine)
         uint64_t left_us = own_us > machine->mono_us ? own_us - machine->mono_us : 0;
         sooner(&next_us, world->now_us + left_us * 100 / machine->rate_percent + 1);
     }
-    if (machine->job != NULL && !machine->is_disk_stalled)
-        sooner(&next_us, machine->job_due_us);
+    if (machine->batch != NULL && !machine->is_disk_stalled)
+        sooner(&next_us, machine->batch_due_us);
     bool has_reads = machine->read_ms != 0 && !machine->are_reads_stalled && !machine->is_background_stalled;
-    for (unsigned lane = NODE_BACKGROUND_READ; has_reads && lane < NODE_BACKGROUND_LANES; lane++)
-        if (machine->background[lane] != NULL)
-            sooner(&next_us, machine->read_due_us[lane]);
+    for (unsigned worker = NODE_BACKGROUND_READ; has_reads && worker < NODE_BACKGROUND_WORKERS; worker++)
+        if (machine->background[worker] != NULL)
+            sooner(&next_us, machine->read_due_us[worker]);
     for (node_id from = 1; from <= world->nodes; from++) {
         struct list *queue = &world->links[from][machine->id];
         for (struct list *item = queue->next; item != queue; item = item->next) {

@@ -13,7 +13,7 @@ static struct heap_node *soonest(struct heap_node *nodes)
     struct heap_node *best = NULL;
     for (int i = 0; i < NODES; i++) {
         struct heap_node *node = &nodes[i];
-        if (node->place == 0)
+        if (node->position == 0)
             continue;
         if (best == NULL || node->key < best->key || (node->key == best->key && node->order < best->order))
             best = node;
@@ -39,13 +39,13 @@ START_TEST(peek_returns_the_earliest)
     for (int step = 0; step < 20000; step++) {
         struct heap_node *node = &nodes[rng_below(&rng, NODES)];
         uint64_t what = rng_below(&rng, 10);
-        if (node->place == 0 && what < 6) {
+        if (node->position == 0 && what < 6) {
             heap_push(&heap, node, rng_below(&rng, 50)); /* few keys: many are equal */
             count++;
         } else if (what < 8) {
-            count -= node->place != 0;
+            count -= node->position != 0;
             heap_remove(&heap, node);
-            ck_assert_uint_eq(node->place, 0);
+            ck_assert_uint_eq(node->position, 0);
         } else {
             struct heap_node *expected = soonest(nodes);
             count -= expected != NULL;
@@ -56,7 +56,7 @@ START_TEST(peek_returns_the_earliest)
     }
     heap_done(&heap);
     for (int i = 0; i < NODES; i++)
-        ck_assert_uint_eq(nodes[i].place, 0);
+        ck_assert_uint_eq(nodes[i].position, 0);
 }
 END_TEST
 

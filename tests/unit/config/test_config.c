@@ -19,7 +19,7 @@ START_TEST(test_defaults)
     ck_assert(!load.config.auth_allow_insecure);
     ck_assert_uint_eq(load.config.members_count, 0);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++)
-        ck_assert_int_eq(load.config.sources[i], CONFIG_DEFAULT);
+        ck_assert_int_eq(load.config.layers[i], CONFIG_DEFAULT);
     config_done(&load.config);
 }
 END_TEST
@@ -65,10 +65,10 @@ START_TEST(test_precedence_of_sources)
     ck_assert_str_eq(load.config.name, "2");
     ck_assert_uint_eq(load.config.threads, 3);
     ck_assert_str_eq(load.config.log_level, "debug");
-    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_listen], CONFIG_FLAG);
-    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_data_dir], CONFIG_ENV);
-    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_name], CONFIG_FILE);
-    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_log_format], CONFIG_DEFAULT);
+    ck_assert_int_eq(load.config.layers[CONFIG_OPTION_listen], CONFIG_FLAG);
+    ck_assert_int_eq(load.config.layers[CONFIG_OPTION_data_dir], CONFIG_ENV);
+    ck_assert_int_eq(load.config.layers[CONFIG_OPTION_name], CONFIG_FILE);
+    ck_assert_int_eq(load.config.layers[CONFIG_OPTION_log_format], CONFIG_DEFAULT);
     config_done(&load.config);
 }
 END_TEST
@@ -223,7 +223,7 @@ START_TEST(test_conf_file_is_up_to_date)
     struct load defaults = load_with(NULL, NULL, NULL);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         ck_assert(config_is_equal(&load.config, &defaults.config, (enum config_option)i));
-        ck_assert_int_eq(load.config.sources[i], CONFIG_DEFAULT);
+        ck_assert_int_eq(load.config.layers[i], CONFIG_DEFAULT);
     }
     config_done(&load.config);
     /* Without the #, each option is what it shows. */
@@ -237,7 +237,7 @@ START_TEST(test_conf_file_is_up_to_date)
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         ck_assert(config_is_equal(&load.config, &defaults.config, (enum config_option)i));
-        ck_assert_int_eq(load.config.sources[i], CONFIG_FILE);
+        ck_assert_int_eq(load.config.layers[i], CONFIG_FILE);
     }
     buf_done(&active);
     buf_done(&printed);

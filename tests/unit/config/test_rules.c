@@ -210,8 +210,8 @@ START_TEST(test_exchange)
     ck_assert_uint_eq(a.config.request_timeout_ms, 3000);
     ck_assert_uint_eq(a.config.max_connections, 7);
     ck_assert(!a.config.balance && b.config.balance);
-    ck_assert_int_eq(a.config.sources[CONFIG_OPTION_log_level], CONFIG_FLAG);
-    ck_assert_int_eq(b.config.sources[CONFIG_OPTION_log_level], CONFIG_DEFAULT);
+    ck_assert_int_eq(a.config.layers[CONFIG_OPTION_log_level], CONFIG_FLAG);
+    ck_assert_int_eq(b.config.layers[CONFIG_OPTION_log_level], CONFIG_DEFAULT);
     ck_assert_uint_eq(b.config.log_modules.count, 1);
     ck_assert_str_eq(b.config.log_level, "info");
     ck_assert_str_eq(a.config.name, "1");

@@ -1307,7 +1307,7 @@ static bool is_listed(const struct msg_jobs_query *query, const struct msg_delet
 {
     if (query->list == MSG_JOBS_WITH_IDS)
         return bytes_is_equal(part->job, query->ids[0]);
-    return msg_job_place_is_below(msg_job_place_of(query->list, part), query->below);
+    return msg_job_sort_key_is_below(msg_job_sort_key_of(query->list, part), query->below);
 }
 
 /* Every list has all jobs, and a query by ids may have only one. */

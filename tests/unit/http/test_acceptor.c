@@ -125,7 +125,7 @@ START_TEST(connections_per_address_are_limited)
     client_close(&clients[3]);
     client_close(&clients[0]);
     unit_wait_for(http->shared.connections_count == 2);
-    unit_wait_for(http->listeners[LISTENER_MAIN].places[PLACE_CLIENT] == 2);
+    unit_wait_for(http->listeners[LISTENER_MAIN].capacity_used[CAPACITY_CLIENT] == 2);
     client_open(&clients[0], http_address(http));
     ck_assert_int_eq(client_ask(&clients[0], "GET", MESSAGES, NULL, NULL), 200);
     ck_assert_int_eq(client_ask(&clients[1], "GET", "/metrics", NULL, NULL), 200);
@@ -236,7 +236,7 @@ START_TEST(operators_have_connections_of_their_own)
     ck_assert(client_has(&client, "Connection: close\r\n"));
     client_close(&client);
     client_close(&busy[0]);
-    unit_wait_for(http->listeners[LISTENER_MAIN].places[PLACE_CLIENT] < address_share(LIMIT));
+    unit_wait_for(http->listeners[LISTENER_MAIN].capacity_used[CAPACITY_CLIENT] < address_share(LIMIT));
     client_open(&client, http_address(http));
     ck_assert_int_eq(client_ask(&client, "GET", MESSAGES, NULL, NULL), 200);
     client_close(&client);

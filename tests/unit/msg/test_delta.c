@@ -58,11 +58,11 @@ static void random_delta(struct pair *pair, uint32_t slot, struct rng *rng, stru
     uint64_t floor = floor_of(&pair->leader, slot), applied = pair->follower.index[slot];
     uint32_t max_rows = (uint32_t)rng_between(rng, 1, 12);
     if (floor > applied) {
-        struct msg_source *source;
+        struct msg_install_sender *sender;
         struct why why = {0};
-        ck_assert_int_eq(msg_source_open(pair->leader.msg, slot, &source, &why), OK);
-        ck_assert_int_eq(msg_source_start(source, MSG_INSTALL_DELTA, applied, &why), ERR_CONFLICT);
-        msg_source_close(source);
+        ck_assert_int_eq(msg_install_sender_open(pair->leader.msg, slot, &sender, &why), OK);
+        ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, applied, &why), ERR_CONFLICT);
+        msg_install_sender_close(sender);
         pair_transfer(pair, slot, MSG_INSTALL_FULL, 0, max_rows);
         met->refused++;
         return;

@@ -355,8 +355,8 @@ static struct msg_rules count_lifted(struct rig *rig, uint64_t now_ms)
         sum.messages += part.messages;
         sum.channels += part.channels;
         query.after = part.next;
-        query.ttl_place = part.ttl_place;
-        has_stopped_in_channel |= part.ttl_place.from_ms != 0;
+        query.ttl_sort_key = part.ttl_sort_key;
+        has_stopped_in_channel |= part.ttl_sort_key.from_ms != 0;
     } while (part.next.id.len > 0);
     ck_assert(has_stopped_in_channel);
     return sum;

@@ -110,11 +110,11 @@ START_TEST(no_delta_reaches_back_before_a_forget)
     uint32_t slot = rig_slot(channel_of(name));
     fill_and_delete(&rig, 2);
     ck_assert(apply(&rig, plan(&rig).commands));
-    struct msg_source *source;
-    ck_assert_ok(msg_source_open(rig.msg, slot, &source, why));
-    ck_assert_int_eq(msg_source_start(source, MSG_INSTALL_DELTA, rig.index[slot] - 1, NULL), ERR_CONFLICT);
-    ck_assert_ok(msg_source_start(source, MSG_INSTALL_DELTA, rig.index[slot], why));
-    msg_source_close(source);
+    struct msg_install_sender *sender;
+    ck_assert_ok(msg_install_sender_open(rig.msg, slot, &sender, why));
+    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, rig.index[slot] - 1, NULL), ERR_CONFLICT);
+    ck_assert_ok(msg_install_sender_start(sender, MSG_INSTALL_DELTA, rig.index[slot], why));
+    msg_install_sender_close(sender);
     rig_close(&rig);
 }
 END_TEST
@@ -144,11 +144,11 @@ START_TEST(a_later_delete_seals_the_name_once)
     ck_assert(unsealed_seq(&rig) == 0 && !has_name(&rig));
     (void)rig_check(&rig, slot);
 
-    struct msg_source *source;
-    ck_assert_ok(msg_source_open(rig.msg, slot, &source, why));
-    ck_assert_int_eq(msg_source_start(source, MSG_INSTALL_DELTA, sealed_index - 1, NULL), ERR_CONFLICT);
-    ck_assert_ok(msg_source_start(source, MSG_INSTALL_DELTA, sealed_index, why));
-    msg_source_close(source);
+    struct msg_install_sender *sender;
+    ck_assert_ok(msg_install_sender_open(rig.msg, slot, &sender, why));
+    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, sealed_index - 1, NULL), ERR_CONFLICT);
+    ck_assert_ok(msg_install_sender_start(sender, MSG_INSTALL_DELTA, sealed_index, why));
+    msg_install_sender_close(sender);
 
     /* The next channel with this name is another one. An erasure seals it at once. */
     for (uint32_t user = 3; user <= 4; user++) {

@@ -270,18 +270,18 @@ START_TEST(delta_below_the_floor_is_refused)
     struct command floor = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {base + 1}};
     pair_apply(&pair, slot, &floor, false);
     rig_flush(&pair.leader);
-    struct msg_source *source;
-    struct msg_source_estimate estimate;
+    struct msg_install_sender *sender;
+    struct msg_install_sender_estimate estimate;
     struct why fault = {0};
-    ck_assert_int_eq(msg_source_open(pair.leader.msg, slot, &source, &fault), OK);
-    ck_assert_int_eq(msg_source_estimate(source, base, &estimate, &fault), OK);
+    ck_assert_int_eq(msg_install_sender_open(pair.leader.msg, slot, &sender, &fault), OK);
+    ck_assert_int_eq(msg_install_sender_estimate(sender, base, &estimate, &fault), OK);
     ck_assert(!estimate.delta_possible);
     ck_assert_uint_eq(estimate.delta_bytes, UINT64_MAX);
-    ck_assert_int_eq(msg_source_start(source, MSG_INSTALL_DELTA, base, &fault), ERR_CONFLICT);
-    ck_assert_int_eq(msg_source_start(source, MSG_INSTALL_DELTA, base + 3, &fault), ERR_CONFLICT);
-    ck_assert_int_eq(msg_source_estimate(source, base + 1, &estimate, &fault), OK);
+    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, base, &fault), ERR_CONFLICT);
+    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, base + 3, &fault), ERR_CONFLICT);
+    ck_assert_int_eq(msg_install_sender_estimate(sender, base + 1, &estimate, &fault), OK);
     ck_assert(estimate.delta_possible);
-    msg_source_close(source);
+    msg_install_sender_close(sender);
     pair_close(&pair);
 }
 END_TEST
@@ -401,9 +401,9 @@ START_TEST(end_counts_only_with_target_counts_and_digest)
             /* An end that comes too early, with the right digest and the counts so far. */
             struct msg_sink_info info;
             msg_sink_info(transfer.sink, &info);
-            struct msg_source_info source;
-            msg_source_info(transfer.source, &source);
-            end = (struct chunk_end){.number = info.next_number, .target = info.target, .digest = source.digest};
+            struct msg_install_sender_info sender;
+            msg_install_sender_info(transfer.sender, &sender);
+            end = (struct chunk_end){.number = info.next_number, .target = info.target, .digest = sender.digest};
             end.counts_count = STORE_FAMILIES;
             ck_assert_int_eq(msg_sink_finish(transfer.sink, &end, batch, &fault), ERR_CORRUPT);
             transfer_step(&transfer);
@@ -503,31 +503,32 @@ START_TEST(rows_of_another_slot_are_refused)
     struct transfer transfer;
     struct why fault = {0};
     struct chunk chunk;
-    struct msg_source *other;
+    struct msg_install_sender *other;
     transfer_begin(&transfer, &pair, 0, MSG_INSTALL_FULL, 0, 4);
-    ck_assert_int_eq(msg_source_open(pair.leader.msg, 1, &other, &fault), OK);
-    ck_assert_int_eq(msg_source_start(other, MSG_INSTALL_FULL, 0, &fault), OK);
-    struct msg_source *own = transfer.source;
-    transfer.source = other;
+    ck_assert_int_eq(msg_install_sender_open(pair.leader.msg, 1, &other, &fault), OK);
+    ck_assert_int_eq(msg_install_sender_start(other, MSG_INSTALL_FULL, 0, &fault), OK);
+    struct msg_install_sender *own = transfer.sender;
+    transfer.sender = other;
     transfer_make(&transfer, &chunk);
     ck_assert_int_eq(msg_sink_rows(transfer.sink, &chunk.rows, &fault), ERR_CORRUPT);
-    /* A source refuses the cursor of another source. */
+    /* A sender refuses the cursor of another sender. */
     struct chunk_out out;
     struct buf cursor = BUF_INIT, next = BUF_INIT;
     bool done;
     buf_append_bytes(&cursor, chunk.rows.cursor);
     chunk_out_init(&out, 0, 7, 1, 0);
     pair_run(&pair, 20, false);
-    msg_source_close(own);
-    ck_assert_int_eq(msg_source_open(pair.leader.msg, 1, &own, &fault), OK);
-    ck_assert_int_eq(msg_source_start(own, MSG_INSTALL_FULL, 0, &fault), OK);
-    ck_assert_int_eq(msg_source_next(own, buf_bytes(&cursor), 0, 0, &out, &next, &done, &fault), ERR_BAD_FORMAT);
-    ck_assert_int_eq(msg_source_next(own, bytes_of_string("nonsense"), 0, 0, &out, &next, &done, &fault),
+    msg_install_sender_close(own);
+    ck_assert_int_eq(msg_install_sender_open(pair.leader.msg, 1, &own, &fault), OK);
+    ck_assert_int_eq(msg_install_sender_start(own, MSG_INSTALL_FULL, 0, &fault), OK);
+    ck_assert_int_eq(msg_install_sender_next(own, buf_bytes(&cursor), 0, 0, &out, &next, &done, &fault),
+                     ERR_BAD_FORMAT);
+    ck_assert_int_eq(msg_install_sender_next(own, bytes_of_string("nonsense"), 0, 0, &out, &next, &done, &fault),
                      ERR_BAD_FORMAT);
     chunk_out_done(&out);
     buf_done(&cursor);
     buf_done(&next);
-    msg_source_close(own);
+    msg_install_sender_close(own);
     transfer_drop(&transfer);
     pair_close(&pair);
 }
@@ -608,7 +609,7 @@ END_TEST
 START_TEST(a_stored_key_beyond_the_limits_is_not_sent)
 {
     struct pair pair;
-    struct msg_source *source;
+    struct msg_install_sender *sender;
     struct why fault = {0};
     struct buf key = BUF_INIT, value = BUF_INIT, cursor = BUF_INIT;
     struct chunk_out out = {0};
@@ -626,11 +627,12 @@ START_TEST(a_stored_key_beyond_the_limits_is_not_sent)
     store_batch_put_raw(batch, STORE_CHANNELS, buf_bytes(&key), buf_bytes(&value));
     ck_assert_ok(store_write(pair.leader.store, batch, true, why));
     store_batch_free(batch);
-    ck_assert_ok(msg_source_open(pair.leader.msg, room_slot(), &source, why));
-    ck_assert_int_eq(msg_source_estimate(source, 0, &(struct msg_source_estimate){0}, &fault), ERR_CORRUPT);
-    ck_assert_ok(msg_source_start(source, MSG_INSTALL_FULL, 0, why));
-    ck_assert_int_eq(msg_source_next(source, BYTES_NONE, 0, 0, &out, &cursor, &is_done, &fault), ERR_CORRUPT);
-    msg_source_close(source);
+    ck_assert_ok(msg_install_sender_open(pair.leader.msg, room_slot(), &sender, why));
+    ck_assert_int_eq(msg_install_sender_estimate(sender, 0, &(struct msg_install_sender_estimate){0}, &fault),
+                     ERR_CORRUPT);
+    ck_assert_ok(msg_install_sender_start(sender, MSG_INSTALL_FULL, 0, why));
+    ck_assert_int_eq(msg_install_sender_next(sender, BYTES_NONE, 0, 0, &out, &cursor, &is_done, &fault), ERR_CORRUPT);
+    msg_install_sender_close(sender);
     chunk_out_done(&out);
     buf_done(&key);
     buf_done(&value);
@@ -739,7 +741,7 @@ START_TEST(messages_larger_than_a_chunk)
 END_TEST
 
 /* A new deleted range replaces more of the follower's deleted ranges than one step handles. Then there are
- * more ranges than the source keeps in memory. */
+ * more ranges than the sender keeps in memory. */
 START_TEST(many_deleted_ranges_go_in_steps)
 {
     enum { MESSAGES = 140000, RANGES = 1000, STEP = 8000 };
@@ -796,7 +798,7 @@ START_TEST(failed_reads_are_reported)
         struct buf cursor = BUF_INIT;
         bool done;
         chunk_out_init(&out, slot, 7, 1, 0);
-        ck_assert_int_eq(msg_source_next(transfer.source, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault),
+        ck_assert_int_eq(msg_install_sender_next(transfer.sender, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault),
                          ERR_DISK_FAILED);
         memdisk_fail_read(pair.leader.disk, 0);
         chunk_out_done(&out);
@@ -838,7 +840,8 @@ START_TEST(damaged_rows_are_not_sent)
                 struct chunk_out out;
                 struct buf cursor = BUF_INIT;
                 chunk_out_init(&out, slot, 7, 1, 0);
-                err = msg_source_next(transfer.source, buf_bytes(&transfer.cursor), 0, 0, &out, &cursor, &done, &fault);
+                err = msg_install_sender_next(transfer.sender, buf_bytes(&transfer.cursor), 0, 0, &out, &cursor, &done,
+                                              &fault);
                 buf_done(&transfer.cursor);
                 transfer.cursor = cursor;
                 chunk_out_done(&out);
@@ -853,10 +856,10 @@ START_TEST(damaged_rows_are_not_sent)
 }
 END_TEST
 
-/* After damage among the messages, the source looks for the next channel. That read can fail too. */
+/* After damage among the messages, the sender looks for the next channel. That read can fail too. */
 START_TEST(a_failed_read_after_damage_has_a_reason)
 {
-    /* Let each read fail in turn, until the source gets as far as the damaged message. */
+    /* Let each read fail in turn, until the sender gets as far as the damaged message. */
     enum err err = ERR_DISK_FAILED;
     for (uint64_t n = 1; err == ERR_DISK_FAILED && n < 100; n++) {
         struct pair pair;
@@ -874,7 +877,7 @@ START_TEST(a_failed_read_after_damage_has_a_reason)
         chunk_out_init(&out, room_slot(), 7, 1, 0);
 
         memdisk_fail_read(pair.leader.disk, n);
-        err = msg_source_next(transfer.source, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault);
+        err = msg_install_sender_next(transfer.sender, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault);
         ck_assert_int_eq(fault.err, err);
 
         chunk_out_done(&out);
@@ -904,7 +907,7 @@ START_TEST(damage_is_not_skipped_if_the_deleted_ranges_are_unreadable)
     bool done;
     transfer_begin(&transfer, &pair, room_slot(), MSG_INSTALL_FULL, 0, 0);
     chunk_out_init(&out, room_slot(), 7, 1, 0);
-    ck_assert_int_ne(msg_source_next(transfer.source, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault), OK);
+    ck_assert_int_ne(msg_install_sender_next(transfer.sender, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault), OK);
     ck_assert_msg(strstr(fault.text, "deleted ranges") != NULL, "%s", fault.text);
 
     chunk_out_done(&out);
@@ -929,10 +932,10 @@ START_TEST(estimates_are_near_what_is_sent)
     }
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
         struct transfer transfer;
-        struct msg_source_estimate estimate;
+        struct msg_install_sender_estimate estimate;
         uint64_t base = pair.follower.index[slot];
         transfer_begin(&transfer, &pair, slot, MSG_INSTALL_DELTA, base, 0);
-        ck_assert_ok(msg_source_estimate(transfer.source, base, &estimate, why));
+        ck_assert_ok(msg_install_sender_estimate(transfer.sender, base, &estimate, why));
         transfer_run(&transfer);
         ck_assert_uint_lt(estimate.delta_bytes, transfer.bytes * 5 / 4);
         ck_assert_uint_gt(estimate.delta_bytes, transfer.bytes * 4 / 5);

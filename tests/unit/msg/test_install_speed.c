@@ -82,7 +82,7 @@ static double timed(struct pair *pair, enum msg_install_kind kind, uint64_t base
     *ret_bytes = transfer.bytes;
     transfer_finish(&transfer);
     double took = now_s() - begin;
-    printf("install: %s %s: %.1f MB in %.3f s: %.0f MB/s; source %.3f s, sink %.3f s\n",
+    printf("install: %s %s: %.1f MB in %.3f s: %.0f MB/s; sender %.3f s, sink %.3f s\n",
            pair->rocks ? "rocksdb" : "memory", kind == MSG_INSTALL_FULL ? "full" : "delta", (double)*ret_bytes * 1e-6,
            took, (double)*ret_bytes * 1e-6 / took, making, took - making);
     fflush(stdout);
@@ -107,14 +107,14 @@ START_TEST(delta_costs_what_was_missed)
     pair_open(&pair, 1, _i == 1);
     fill(&pair, 0, count - missed, true);
     fill(&pair, count, missed, false);
-    struct msg_source *source;
-    struct msg_source_estimate estimate;
+    struct msg_install_sender *sender;
+    struct msg_install_sender_estimate estimate;
     struct why fault = {0};
-    ck_assert_int_eq(msg_source_open(pair.leader.msg, 0, &source, &fault), OK);
+    ck_assert_int_eq(msg_install_sender_open(pair.leader.msg, 0, &sender, &fault), OK);
     double begin = now_s();
-    ck_assert_int_eq(msg_source_estimate(source, pair.follower.index[0], &estimate, &fault), OK);
+    ck_assert_int_eq(msg_install_sender_estimate(sender, pair.follower.index[0], &estimate, &fault), OK);
     printf("install: estimate of %d channels: %.1f ms\n", CHANNELS, (now_s() - begin) * 1e3);
-    msg_source_close(source);
+    msg_install_sender_close(sender);
     double delta_s = timed(&pair, MSG_INSTALL_DELTA, pair.follower.index[0], &delta_bytes);
     compare(&pair);
     double full_s = timed(&pair, MSG_INSTALL_FULL, 0, &full_bytes);

@@ -52,14 +52,14 @@ static void prove(uint32_t slot, uint64_t applied, uint64_t purged)
 static uint32_t count_listed(struct msg_jobs_query query)
 {
     struct msg_delete_jobs page;
-    struct msg_job_place previous = query.below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
+    struct msg_job_sort_key previous = query.below = (struct msg_job_sort_key){UINT64_MAX, UINT64_MAX};
     uint32_t count = 0;
     rig_flush(&rig);
     do {
         ck_assert_ok(msg_list_delete_jobs(rig.msg, &query, &rig.arena, &page, why));
         for (uint32_t i = 0; i < page.count; i++, count++) {
-            ck_assert(msg_job_place_is_below(msg_job_place_of(query.list, &page.items[i]), previous));
-            previous = msg_job_place_of(query.list, &page.items[i]);
+            ck_assert(msg_job_sort_key_is_below(msg_job_sort_key_of(query.list, &page.items[i]), previous));
+            previous = msg_job_sort_key_of(query.list, &page.items[i]);
         }
         query.below = page.last;
     } while (page.more);

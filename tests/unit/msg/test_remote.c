@@ -528,8 +528,8 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(rules.rules.revision);
         SAME(rules.messages);
         SAME(rules.channels);
-        SAME(rules.ttl_place.from_ms);
-        SAME(rules.ttl_place.is_counted);
+        SAME(rules.ttl_sort_key.from_ms);
+        SAME(rules.ttl_sort_key.is_counted);
     } else if (kind == MSG_QUERY_CONSUMERS) {
         SAME(consumers.count);
         SAME(consumers.run_last);
@@ -577,7 +577,7 @@ static struct msg_answer whole_answer(void)
     answer.consumers = (struct consumers){&consumer, 1, 8, 9};
     answer.blocks = (struct msg_blocks){names, 1, true};
     answer.lags = (struct msg_lags){numbers, 2, 9};
-    answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5, .ttl_place = {6, true}};
+    answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5, .ttl_sort_key = {6, true}};
     return answer;
 }
 

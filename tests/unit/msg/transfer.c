@@ -203,10 +203,10 @@ void transfer_begin(struct transfer *transfer, struct pair *pair, uint32_t slot,
 {
     *transfer = (struct transfer){.from = &pair->leader, .to = &pair->follower, .slot = slot, .max_rows = max_rows};
     rig_flush(transfer->from);
-    ck_assert_ok(msg_source_open(transfer->from->msg, slot, &transfer->source, why));
-    ck_assert_ok(msg_source_start(transfer->source, kind, base, why));
-    struct msg_source_info info;
-    msg_source_info(transfer->source, &info);
+    ck_assert_ok(msg_install_sender_open(transfer->from->msg, slot, &transfer->sender, why));
+    ck_assert_ok(msg_install_sender_start(transfer->sender, kind, base, why));
+    struct msg_install_sender_info info;
+    msg_install_sender_info(transfer->sender, &info);
     struct msg_sink_options options = {.slot = slot,
                                        .kind = kind,
                                        .base = base,
@@ -226,8 +226,8 @@ void transfer_make(struct transfer *transfer, struct chunk *ret)
     struct chunk_out out;
     msg_sink_info(transfer->sink, &info);
     chunk_out_init(&out, transfer->slot, 7, 1, info.next_number);
-    ck_assert_ok(msg_source_next(transfer->source, info.cursor, transfer->max_rows, transfer->max_bytes, &out,
-                                 &transfer->cursor, &transfer->done, why));
+    ck_assert_ok(msg_install_sender_next(transfer->sender, info.cursor, transfer->max_rows, transfer->max_bytes, &out,
+                                         &transfer->cursor, &transfer->done, why));
     ck_assert(transfer->done || !chunk_out_is_empty(&out));
     buf_clear(&transfer->frame);
     chunk_out_end(&out, buf_bytes(&transfer->cursor), &transfer->frame);
@@ -257,16 +257,16 @@ void transfer_end_of(struct transfer *transfer, struct chunk_end *ret)
     struct msg_sink_info info;
     *ret = (struct chunk_end){0};
     msg_sink_info(transfer->sink, &info);
-    ck_assert_ok(msg_source_end(transfer->source, info.cursor, ret, why));
+    ck_assert_ok(msg_install_sender_end(transfer->sender, info.cursor, ret, why));
     ret->number = info.next_number;
 }
 
 void transfer_drop(struct transfer *transfer)
 {
     msg_sink_free(transfer->sink);
-    msg_source_close(transfer->source);
+    msg_install_sender_close(transfer->sender);
     transfer->sink = NULL;
-    transfer->source = NULL;
+    transfer->sender = NULL;
     buf_done(&transfer->frame);
     buf_done(&transfer->cursor);
 }

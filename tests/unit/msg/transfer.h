@@ -38,24 +38,24 @@ void pair_compare(struct pair *pair, uint32_t slot);
 struct transfer {
     struct rig *from, *to;
     uint32_t slot;
-    struct msg_source *source;
+    struct msg_install_sender *sender;
     struct msg_sink *sink;
     uint32_t max_rows;
     size_t max_bytes;
     struct buf frame, cursor; /* of the last chunk */
-    bool done;                /* the source has sent everything */
+    bool done;                /* the sender has sent everything */
     uint64_t chunks, bytes;   /* totals */
 };
 
-/* Opens and starts the source, begins the sink and syncs its first batch. */
+/* Opens and starts the sender, begins the sink and syncs its first batch. */
 void transfer_begin(struct transfer *transfer, struct pair *pair, uint32_t slot, enum msg_install_kind kind,
                     uint64_t base, uint32_t max_rows);
-/* Gets the chunk that the sink needs next from the source. Slices in ret are valid until the
+/* Gets the chunk that the sink needs next from the sender. Slices in ret are valid until the
  * next call. */
 void transfer_make(struct transfer *transfer, struct chunk *ret);
 /* Gets the next chunk and writes it. */
 void transfer_step(struct transfer *transfer);
-/* Steps until the source has sent everything. */
+/* Steps until the sender has sent everything. */
 void transfer_run(struct transfer *transfer);
 /* The contents of the END frame of this stream. */
 void transfer_end_of(struct transfer *transfer, struct chunk_end *ret);

@@ -33,7 +33,7 @@ static void fill_payload(uint8_t *to, uint32_t len, uint64_t number)
         to[i] = (uint8_t)i;
 }
 
-void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_lane lane, uint64_t number,
+void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_priority priority, uint64_t number,
                 uint32_t entries, uint32_t payload_len)
 {
     *ret = (struct raft_packet){
@@ -41,13 +41,13 @@ void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_lane
         .from = from,
         .to = to,
         .from_boot = 7,
-        .kind = lane == NET_URGENT ? RAFT_HEARTBEAT : RAFT_APPEND,
+        .kind = priority == NET_URGENT ? RAFT_HEARTBEAT : RAFT_APPEND,
         .term = 3 + number,
         .pos = {2, 1000 + number},
         .commit = number,
         .number = number,
     };
-    if (lane == NET_URGENT || entries == 0)
+    if (priority == NET_URGENT || entries == 0)
         return;
     struct raft_entry *array = alloc_array(entries, sizeof(*array));
     for (uint32_t i = 0; i < entries; i++) {
@@ -85,13 +85,13 @@ static bool is_entry_right(const struct raft_packet *packet, uint32_t i)
 static void on_packet(const struct raft_packet *packet, void *arg)
 {
     struct rig *rig = arg;
-    enum net_lane lane = packet->kind == RAFT_HEARTBEAT ? NET_URGENT : NET_BULK;
+    enum net_priority priority = packet->kind == RAFT_HEARTBEAT ? NET_URGENT : NET_BULK;
     bool is_right = packet->to == rig->id && packet->from <= RIG_NODES_MAX && packet->term == 3 + packet->number &&
                     packet->commit == packet->number && packet->slot == packet->number % RIG_SLOTS;
     for (uint32_t i = 0; i < packet->entries_count && is_right; i++)
         is_right = is_entry_right(packet, i);
     mutex_lock(&rig->lock);
-    uint64_t *next = &rig->from[packet->from].next[lane];
+    uint64_t *next = &rig->from[packet->from].next[priority];
     /* After a broken connection numbers may be missing, but are never repeated or out of order. */
     if (!is_right || packet->number < *next)
         rig->faults++;
@@ -412,15 +412,15 @@ static bool has_packets(struct rig *rig, uint64_t arg)
     return rig->from[arg >> 56].next[arg >> 48 & 1] >= (arg & 0xffffffffffff);
 }
 
-void rig_wait_packets(struct rig *rig, node_id from, enum net_lane lane, uint64_t count)
+void rig_wait_packets(struct rig *rig, node_id from, enum net_priority priority, uint64_t count)
 {
-    rig_wait(rig, has_packets, from << 56 | (uint64_t)lane << 48 | count, 30000);
+    rig_wait(rig, has_packets, from << 56 | (uint64_t)priority << 48 | count, 30000);
 }
 
 struct sending {
     struct rig *rig;
     node_id to;
-    enum net_lane lane;
+    enum net_priority priority;
     uint64_t number, count, taken;
     uint32_t entries, payload_len, flush_every;
 };
@@ -430,9 +430,9 @@ static void send_it(void *arg)
     struct sending *sending = arg;
     for (uint64_t i = 0; i < sending->count; i++) {
         struct raft_packet packet;
-        rig_packet(&packet, sending->rig->id, sending->to, sending->lane, sending->number + i, sending->entries,
+        rig_packet(&packet, sending->rig->id, sending->to, sending->priority, sending->number + i, sending->entries,
                    sending->payload_len);
-        sending->taken += net_send_packet(sending->rig->net, sending->to, sending->lane, &packet);
+        sending->taken += net_send_packet(sending->rig->net, sending->to, sending->priority, &packet);
         rig_packet_done(&packet);
         if ((i + 1) % sending->flush_every == 0)
             net_flush(sending->rig->net);
@@ -440,10 +440,10 @@ static void send_it(void *arg)
     net_flush(sending->rig->net);
 }
 
-uint64_t rig_send(struct rig *rig, node_id to, enum net_lane lane, uint64_t number, uint64_t count, uint32_t entries,
-                  uint32_t payload_len, uint32_t flush_every)
+uint64_t rig_send(struct rig *rig, node_id to, enum net_priority priority, uint64_t number, uint64_t count,
+                  uint32_t entries, uint32_t payload_len, uint32_t flush_every)
 {
-    struct sending sending = {rig, to, lane, number, count, 0, entries, payload_len, flush_every};
+    struct sending sending = {rig, to, priority, number, count, 0, entries, payload_len, flush_every};
     rig_do(rig, send_it, &sending);
     return sending.taken;
 }

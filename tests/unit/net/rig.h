@@ -17,7 +17,7 @@ enum { RIG_NODES_MAX = 4, RIG_SLOTS = 64 };
 
 /* What a node received from a peer. */
 struct rig_seen {
-    uint64_t next[NET_LANES]; /* packets received on each lane */
+    uint64_t next[NET_PRIORITIES]; /* packets received on each priority */
     uint64_t entries, bytes, frames, frame_bytes;
     unsigned ups, downs, gones;
     bool is_up;
@@ -75,17 +75,17 @@ bool rig_wait_change(struct rig *rig, uint64_t deadline_ms);
  * timeout_ms. */
 void rig_wait(struct rig *rig, bool (*check)(struct rig *rig, uint64_t arg), uint64_t arg, uint64_t timeout_ms);
 void rig_wait_up(struct rig *rig, node_id peer, bool is_up);
-void rig_wait_packets(struct rig *rig, node_id from, enum net_lane lane, uint64_t count);
+void rig_wait_packets(struct rig *rig, node_id from, enum net_priority priority, uint64_t count);
 
 /* A packet with this number. BULK packets have entries of payload_len bytes. Free it with
  * rig_packet_done. */
-void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_lane lane, uint64_t number,
+void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_priority priority, uint64_t number,
                 uint32_t entries, uint32_t payload_len);
 void rig_packet_done(struct raft_packet *packet);
 /* Sends packets number to number + count - 1, flushing after each `flush_every`. Returns how
  * many were accepted. Call this from the test's thread. */
-uint64_t rig_send(struct rig *rig, node_id to, enum net_lane lane, uint64_t number, uint64_t count, uint32_t entries,
-                  uint32_t payload_len, uint32_t flush_every);
+uint64_t rig_send(struct rig *rig, node_id to, enum net_priority priority, uint64_t number, uint64_t count,
+                  uint32_t entries, uint32_t payload_len, uint32_t flush_every);
 
 /* ---- a peer controlled by the test ----------------------------------------------------------- */
 struct raw {

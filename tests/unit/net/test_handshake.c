@@ -797,7 +797,7 @@ static int bound_elsewhere(uint16_t port)
 static void know_two_addresses(void *arg)
 {
     struct net_peer *peer = ((struct rig *)arg)->net->peers[0];
-    ck_assert(net_address_of_caller("127.0.0.1:1", peer->address, &peer->last_resolved.items[0]));
+    ck_assert(net_address_of_inbound("127.0.0.1:1", peer->address, &peer->last_resolved.items[0]));
     peer->last_resolved.items[1] = peer->last_resolved.items[0];
     peer->last_resolved.count = 2;
 }

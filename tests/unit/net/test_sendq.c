@@ -8,11 +8,12 @@
 #include "net/sendq.h"
 #include "rig.h"
 
-static bool add(struct net_sendq *sendq, enum net_lane lane, uint64_t number, uint32_t entries, uint32_t payload_len)
+static bool add(struct net_sendq *sendq, enum net_priority priority, uint64_t number, uint32_t entries,
+                uint32_t payload_len)
 {
     struct raft_packet packet;
-    rig_packet(&packet, 1, 2, lane, number, entries, payload_len);
-    bool is_added = net_sendq_add_packet(sendq, lane, &packet, 0);
+    rig_packet(&packet, 1, 2, priority, number, entries, payload_len);
+    bool is_added = net_sendq_add_packet(sendq, priority, &packet, 0);
     rig_packet_done(&packet);
     return is_added;
 }
@@ -113,7 +114,7 @@ START_TEST(urgent_frames_overtake_bulk_frames)
 }
 END_TEST
 
-START_TEST(each_lane_has_its_own_limit)
+START_TEST(each_priority_has_its_own_limit)
 {
     struct net_sendq sendq;
     net_sendq_init(&sendq, 10000, 100000);
@@ -122,7 +123,7 @@ START_TEST(each_lane_has_its_own_limit)
         taken++;
     ck_assert_uint_ge(taken, 70);
     ck_assert_uint_le(net_sendq_bytes(&sendq, NET_BULK), 100000);
-    ck_assert(!net_sendq_add_frame(&sendq, NET_BULK, FRAME_REQUEST, bytes_of(sendq.lanes[0].buf.data, 0), 100000));
+    ck_assert(!net_sendq_add_frame(&sendq, NET_BULK, FRAME_REQUEST, bytes_of(sendq.fifos[0].buf.data, 0), 100000));
     unsigned urgent = 0;
     while (add(&sendq, NET_URGENT, urgent, 0, 0))
         urgent++;
@@ -155,6 +156,6 @@ END_TEST
 Suite *suite_sendq(void)
 {
     return UNIT_SUITE("sendq", 60, packets_of_a_turn_share_a_frame, packets_and_frames_keep_their_order,
-                      urgent_frames_overtake_bulk_frames, each_lane_has_its_own_limit,
+                      urgent_frames_overtake_bulk_frames, each_priority_has_its_own_limit,
                       the_largest_packet_fits_and_a_larger_one_is_refused);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Packets and frames between nodes arrive complete, and in order per lane. */
+/* Packets and frames between nodes arrive complete, and in order per priority. */
 #include "suites.h"
 
 #include "rig.h"

@@ -473,10 +473,10 @@ START_TEST(a_former_replica_counts_for_deletes_until_it_has_purged)
     struct rig rig = rig_of(NODES + 1);
     world_run(rig.world, 5000);
     (void)test_send(rig.world, rig.leader, "text");
-    const struct members_place before = world_node(rig.world, rig.leader)->groups[0].place;
+    const struct members_replica_set before = world_node(rig.world, rig.leader)->groups[0].replica_set;
     change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_PLAN, .id = 1, .replica_count = 2});
     world_run(rig.world, 5000);
-    const struct members_place *after = &world_table(rig.world)->places[0];
+    const struct members_replica_set *after = &world_table(rig.world)->replica_sets[0];
     node_id former = 1, stranger = 1, stays = after->ids[0];
     while (!members_has(&before, former) || members_has(after, former))
         former++;

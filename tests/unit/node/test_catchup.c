@@ -230,7 +230,7 @@ START_TEST(a_chunk_that_is_slow_to_read_is_sent)
     struct world *world = short_world(7, /* chunk_rows: default */ 0, &leader);
     node_id away = leave_follower_behind(world, leader);
 
-    /* The receiver repeats its FETCH during each background job of the leader. */
+    /* The receiver repeats its FETCH during each background task of the leader. */
     world->machines[leader].is_background_stalled = true;
     test_start(world, away);
     for (int job = 0; job < 20; job++) {
@@ -280,10 +280,10 @@ START_TEST(a_chunk_that_is_slow_to_merge_ends_neither_node_nor_session)
     }
     world->machines[leader].is_background_stalled = false;
 
-    /* The receiver's disk job takes longer than a disk may hang, but reads a row each second. */
+    /* The receiver's disk batch takes longer than a disk may hang, but reads a row each second. */
     world->machines[away].is_disk_stalled = true;
     for (int ms = 0; ms < 2 * NODE_DISK_STUCK_MS; ms += 1000) {
-        atomic_fetch_add(&world_node(world, away)->disk->job_reads, 2);
+        atomic_fetch_add(&world_node(world, away)->disk->batch_reads, 2);
         world_run(world, 1000);
         ck_assert_int_eq(world->machines[away].fatal, OK);
     }

@@ -348,7 +348,7 @@ START_TEST(an_idle_channel_keeps_its_name)
 }
 END_TEST
 
-/* Its background jobs do not run. */
+/* Its background tasks do not run. */
 static void start_as_restored(struct world *world)
 {
     struct store_batch *batch = store_batch_new(world->machines[1].store);

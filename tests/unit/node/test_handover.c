@@ -405,14 +405,14 @@ START_TEST(a_peer_that_answers_rarely_counts_as_up)
 }
 END_TEST
 
-static void read_once(struct node_background_job *job)
+static void read_once(struct node_background_task *task)
 {
-    ck_assert_int_eq(store_get_applied(job->node->store, NULL, 0, &(struct row_applied){0}), OK);
+    ck_assert_int_eq(store_get_applied(task->node->store, NULL, 0, &(struct row_applied){0}), OK);
 }
 
-static void do_nothing(struct node_background_job *job)
+static void do_nothing(struct node_background_task *task)
 {
-    (void)job;
+    (void)task;
 }
 
 /* The simulated reads take no time, so the test says when one begins and ends. */
@@ -450,14 +450,14 @@ START_TEST(a_leader_whose_reads_are_slow_reports_it_and_leads_on)
     node_id leader = elected(world);
     struct node_alarm alarm;
     struct raft_status before, after;
-    struct node_background_job job = {
-        .lane = NODE_BACKGROUND_READ, .run = read_once, .done = do_nothing, .forget = do_nothing};
+    struct node_background_task task = {
+        .worker = NODE_BACKGROUND_READ, .run = read_once, .done = do_nothing, .forget = do_nothing};
     ck_assert(node_group_status(world_node(world, leader), 0, &before));
     world->machines[leader].are_reads_stalled = true;
-    background_submit(world_node(world, leader), &job);
-    for (int i = 0; i < 64; i++) { /* one job with reads of 400 ms */
+    background_submit(world_node(world, leader), &task);
+    for (int i = 0; i < 64; i++) { /* one task with reads of 400 ms */
         world_run(world, 400);
-        node_background_run(&job);
+        node_background_run(&task);
     }
     world->machines[leader].are_reads_stalled = false;
     ck_assert(node_group_status(world_node(world, leader), 0, &after));
@@ -478,8 +478,8 @@ START_TEST(a_node_whose_reads_hang_is_no_successor)
         node_id leader = elected(world), follower = node_after(leader, 3);
         node_id hung = i % 2 == 0 ? follower : third_node(leader, follower), other = third_node(leader, hung);
         struct test_call call;
-        struct node_background_job job = {
-            .lane = NODE_BACKGROUND_READ, .run = do_nothing, .done = do_nothing, .forget = do_nothing};
+        struct node_background_task task = {
+            .worker = NODE_BACKGROUND_READ, .run = do_nothing, .done = do_nothing, .forget = do_nothing};
         world->machines[hung].are_reads_stalled = true;
         if (i < 2) {
             (void)test_send(world, leader, "x");
@@ -489,7 +489,7 @@ START_TEST(a_node_whose_reads_hang_is_no_successor)
             test_wait(world, &call, 1000);
             test_call_done(&call);
         } else {
-            background_submit(world_node(world, hung), &job);
+            background_submit(world_node(world, hung), &task);
         }
         world_run(world, i < 2 ? 1000 : 12000);
         ck_assert(disk_is_parked(node_group(world_node(world, hung), 0)) == (i < 2));

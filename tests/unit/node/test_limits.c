@@ -362,7 +362,7 @@ static void refuse_failure(struct machine *machine, enum err err, const char *te
     ck_abort_msg("node %u: %s: %s", (unsigned)machine->id, err_slug(err), text);
 }
 
-/* Starts node 1, and fails the test if a turn or a part of a disk job takes more than a few seconds. */
+/* Starts node 1, and fails the test if a turn or a part of a disk batch takes more than a few seconds. */
 static void run_with_slow_log(struct world *world)
 {
     static const struct world_observer observer = {
@@ -624,7 +624,7 @@ START_TEST(a_halted_slot_answers_no_reads)
     test_call_done(&call);
 
     /* An unknown member calls. The rest of the log will never be applied, so the node must not wait for that. */
-    node_called(machine->node, 9, "b", node_identity(machine->node));
+    node_peer_inbound(machine->node, 9, "b", node_identity(machine->node));
     world_run(world, 3000);
     ck_assert_int_eq(node_rejection(machine->node), ERR_OLD_DIRECTORY);
     world_run(world, 10000);

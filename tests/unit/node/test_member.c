@@ -406,7 +406,7 @@ START_TEST(a_cluster_that_is_called_when_it_has_just_begun_refuses_writes)
     ck_assert(!cluster_identity_is_none(node_identity(world_node(world, 1))));
     world_cut(world, 0, 0, false);
     for (node_id id = 1; id <= 3; id++)
-        node_called(world_node(world, id), 4, "4", node_identity(world_node(world, 4)));
+        node_peer_inbound(world_node(world, id), 4, "4", node_identity(world_node(world, 4)));
     world_run(world, 20000);
     world_stop(world, 2);
     test_start(world, 2);
@@ -420,7 +420,7 @@ END_TEST
 START_TEST(a_single_node_that_meets_its_copy_refuses_writes)
 {
     struct world *world = member_world(1, 1, 1);
-    node_called(world_node(world, 1), 1, "b", node_identity(world_node(world, 1)));
+    node_peer_inbound(world_node(world, 1), 1, "b", node_identity(world_node(world, 1)));
     world_run(world, 5000);
     expect_dispute(world, 1, "copies of one data directory");
     world_free(world);
@@ -437,7 +437,7 @@ START_TEST(a_caller_stops_a_single_node_only_while_it_calls)
     identity.id[0] ^= _i == 2;
     for (int restarts = 0; restarts < 2; restarts++) {
         for (int i = 0; i < 10; i++) {
-            node_called(world_node(world, 1), _i == 1 ? 1 : 9, "b", &identity);
+            node_peer_inbound(world_node(world, 1), _i == 1 ? 1 : 9, "b", &identity);
             world_run(world, 3000);
             ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", NULL), 5000),
                              _i == 0 ? ERR_OLD_DIRECTORY : ERR_UNREADY);
@@ -460,7 +460,7 @@ START_TEST(a_successor_that_only_calls_stops_nothing)
     const struct cluster_identity successor =
         cluster_identity_after_restore(node_identity(world_node(world, 1)), &(struct cluster_identity){.id = {8}});
     for (node_id id = 2; id <= 3; id++)
-        node_called(world_node(world, id), 1, "1", &successor);
+        node_peer_inbound(world_node(world, id), 1, "1", &successor);
     world_run(world, 5000);
     for (node_id id = 1; id <= 3; id++)
         ck_assert_uint_gt(send_to(world, id, 0, "text"), 0);
@@ -697,12 +697,13 @@ static struct members table_of(struct world *world, node_id id)
     return ret;
 }
 
-static bool has_same_places(const struct members *a, const struct members *b)
+static bool has_same_replica_sets(const struct members *a, const struct members *b)
 {
-    bool ret = a->places_count == b->places_count;
-    for (uint32_t i = 0; ret && i < a->places_count; i++)
-        ret = a->places[i].count == b->places[i].count &&
-              memcmp(a->places[i].ids, b->places[i].ids, a->places[i].count * sizeof(a->places[i].ids[0])) == 0;
+    bool ret = a->replica_sets_count == b->replica_sets_count;
+    for (uint32_t i = 0; ret && i < a->replica_sets_count; i++)
+        ret = a->replica_sets[i].count == b->replica_sets[i].count &&
+              memcmp(a->replica_sets[i].ids, b->replica_sets[i].ids,
+                     a->replica_sets[i].count * sizeof(a->replica_sets[i].ids[0])) == 0;
     return ret;
 }
 
@@ -736,7 +737,7 @@ START_TEST(a_change_survives_leaders_and_can_be_cancelled)
     (void)change(world, 2, cancelling(operation.revision), NULL);
     wait_through(world);
     struct members after = table_of(world, 1);
-    ck_assert(has_same_places(&before, &after));
+    ck_assert(has_same_replica_sets(&before, &after));
     ck_assert_uint_eq(members_find(&after, 4)->state, MEMBERS_REMOVED);
     operation = order_of(world);
     ck_assert_uint_eq(operation.state, NODE_OPERATION_CANCELLED);
@@ -759,7 +760,7 @@ START_TEST(a_cancelled_removal_keeps_the_node)
     (void)change(world, 2, cancelling(order_of(world).revision), NULL);
     wait_through(world);
     struct members after = table_of(world, 1);
-    ck_assert(has_same_places(&before, &after));
+    ck_assert(has_same_replica_sets(&before, &after));
     ck_assert_uint_eq(members_find(&after, 4)->state, MEMBERS_ACTIVE);
     (void)change(world, 1, doing(NODE_MEMBER_REMOVE, 4), NULL);
     wait_through(world);
@@ -866,7 +867,7 @@ START_TEST(a_node_without_a_replica_passes_a_compaction_on)
         for (uint32_t i = 0; i < 3; i++) {
             const struct node_admin_item *item = &call.call.admin->items[i];
             ck_assert_uint_gt(item->first_after, 1);
-            ck_assert(members_has(&node_members(world_node(world, 1))->places[slot], item->node));
+            ck_assert(members_has(&node_members(world_node(world, 1))->replica_sets[slot], item->node));
         }
         test_call_done(&call);
     }
@@ -887,7 +888,7 @@ START_TEST(a_change_that_cannot_finish_can_be_cancelled)
     node_id gone = 0; /* shares a slot with node 4 */
     for (slot_id slot = 0; slot < SLOTS && gone == 0; slot++) {
         for (node_id id = 2; id <= 3; id++)
-            if (members_has(&table.places[slot], 4) && members_has(&table.places[slot], id))
+            if (members_has(&table.replica_sets[slot], 4) && members_has(&table.replica_sets[slot], id))
                 gone = id;
     }
     ck_assert_uint_ne(gone, 0);
@@ -1204,7 +1205,7 @@ START_TEST(a_new_node_that_is_down_does_not_delay_another)
     uint32_t due = 0, there = 0;
     for (slot_id slot = 0; slot < MANY; slot++) {
         struct node_slot view;
-        bool is_due = members_has(&table.places[slot], 5) && !members_has(&table.places[slot], 4);
+        bool is_due = members_has(&table.replica_sets[slot], 5) && !members_has(&table.replica_sets[slot], 4);
         ck_assert(node_get_slot(world_node(world, 5), slot, &view));
         due += is_due;
         there += is_due && view.holds;
@@ -1239,14 +1240,14 @@ START_TEST(safe_to_stop_considers_each_slot)
     for (node_id id = 1; id <= 5; id++)
         ck_assert(test_is_safe_to_stop(world, id));
     struct members table = table_of(world, 1);
-    node_id gone = table.places[1].ids[0];
+    node_id gone = table.replica_sets[1].ids[0];
     world_crash(world, gone, MEMDISK_KEEP_ALL);
     world_run(world, 8000);
     uint32_t unsafe = 0;
     for (node_id id = 1; id <= 5; id++) {
         bool shares = false;
         for (slot_id slot = 0; slot < SLOTS; slot++)
-            shares |= members_has(&table.places[slot], gone) && members_has(&table.places[slot], id);
+            shares |= members_has(&table.replica_sets[slot], gone) && members_has(&table.replica_sets[slot], id);
         if (id == gone)
             continue;
         ck_assert_msg(test_is_safe_to_stop(world, id) == !shares, "node %u, which %s a slot with node %u", (unsigned)id,

@@ -21,8 +21,8 @@ static struct members table_of(uint32_t nodes, uint8_t replicas)
 static uint32_t load_of(const struct members *table, node_id id)
 {
     uint32_t ret = 0;
-    for (uint32_t i = 0; i < table->places_count; i++)
-        ret += members_has(&table->places[i], id);
+    for (uint32_t i = 0; i < table->replica_sets_count; i++)
+        ret += members_has(&table->replica_sets[i], id);
     return ret;
 }
 
@@ -31,14 +31,14 @@ static uint32_t load_of(const struct members *table, node_id id)
 static void expect_sound(const struct members *table, uint32_t want, bool is_even)
 {
     uint32_t least = UINT32_MAX, most = 0;
-    for (uint32_t i = 0; i < table->places_count; i++) {
-        const struct members_place *place = &table->places[i];
-        ck_assert_uint_eq(place->count, want);
-        for (uint8_t k = 0; k < place->count; k++) {
-            const struct members_row *row = members_find(table, place->ids[k]);
+    for (uint32_t i = 0; i < table->replica_sets_count; i++) {
+        const struct members_replica_set *replica_set = &table->replica_sets[i];
+        ck_assert_uint_eq(replica_set->count, want);
+        for (uint8_t k = 0; k < replica_set->count; k++) {
+            const struct members_row *row = members_find(table, replica_set->ids[k]);
             ck_assert_ptr_nonnull(row);
             ck_assert_int_le(row->state, MEMBERS_DRAINING);
-            ck_assert(k == 0 || place->ids[k] > place->ids[k - 1]);
+            ck_assert(k == 0 || replica_set->ids[k] > replica_set->ids[k - 1]);
         }
     }
     for (uint32_t i = 0; i < table->rows_count; i++) {
@@ -54,9 +54,9 @@ static void expect_sound(const struct members *table, uint32_t want, bool is_eve
 static uint32_t moved(const struct members *from, const struct members *to)
 {
     uint32_t ret = 0;
-    for (uint32_t i = 0; i < to->places_count; i++)
-        for (uint8_t k = 0; k < to->places[i].count; k++)
-            ret += !members_has(&from->places[i], to->places[i].ids[k]);
+    for (uint32_t i = 0; i < to->replica_sets_count; i++)
+        for (uint8_t k = 0; k < to->replica_sets[i].count; k++)
+            ret += !members_has(&from->replica_sets[i], to->replica_sets[i].ids[k]);
     return ret;
 }
 
@@ -118,11 +118,12 @@ END_TEST
 static uint32_t conflicts(const struct members *table)
 {
     uint32_t ret = 0;
-    for (uint32_t i = 0; i < table->places_count; i++) {
-        const struct members_place *place = &table->places[i];
-        for (uint8_t a = 0; a < place->count; a++)
+    for (uint32_t i = 0; i < table->replica_sets_count; i++) {
+        const struct members_replica_set *replica_set = &table->replica_sets[i];
+        for (uint8_t a = 0; a < replica_set->count; a++)
             for (uint8_t b = 0; b < a; b++)
-                ret += strcmp(members_find(table, place->ids[a])->zone, members_find(table, place->ids[b])->zone) == 0;
+                ret += strcmp(members_find(table, replica_set->ids[a])->zone,
+                              members_find(table, replica_set->ids[b])->zone) == 0;
     }
     return ret;
 }

@@ -408,7 +408,7 @@ END_TEST
 
 START_TEST(reads_for_other_nodes_take_turns)
 {
-    enum { READS = NODE_READ_LANES };
+    enum { READS = NODE_READ_WORKERS };
     node_id leader, away;
     struct world *world = installing_world(&leader, &away);
     struct machine *machine = &world->machines[leader];
@@ -421,7 +421,7 @@ START_TEST(reads_for_other_nodes_take_turns)
         ck_assert_int_eq(test_call_query(world, away, &calls[i], 0, NODE_LINEARIZABLE, &query, 5000), OK);
     world_run(world, 200);
     ck_assert_ptr_nonnull(machine->background[NODE_BACKGROUND_READ]);
-    ck_assert_ptr_null(machine->background[NODE_BACKGROUND_LANES - 1]);
+    ck_assert_ptr_null(machine->background[NODE_BACKGROUND_WORKERS - 1]);
 
     /* Those that had to wait are answered too. */
     machine->is_background_stalled = false;

@@ -759,48 +759,48 @@ START_TEST(a_loop_that_hangs_between_turns_stops_the_node)
 }
 END_TEST
 
-/* A background job that takes half a second, and counts the steps that the loop makes meanwhile. */
-struct long_job {
-    struct node_background_job background;
+/* A background task that takes half a second, and counts the steps that the loop makes meanwhile. */
+struct long_task {
+    struct node_background_task background;
     struct real *real;
     atomic_bool has_begun;
     uint64_t loop_steps, took_ms;
 };
 
-static void run_long_job(struct node_background_job *background)
+static void run_long_task(struct node_background_task *background)
 {
-    struct long_job *job = CONTAINER_OF(background, struct long_job, background);
+    struct long_task *task = CONTAINER_OF(background, struct long_task, background);
     uint64_t began_ms = clock_mono_ms();
-    uint64_t steps_before = atomic_load(&job->real->watch.steps);
-    atomic_store(&job->has_begun, true);
+    uint64_t steps_before = atomic_load(&task->real->watch.steps);
+    atomic_store(&task->has_begun, true);
     nap(500);
-    job->loop_steps = atomic_load(&job->real->watch.steps) - steps_before;
-    job->took_ms = clock_mono_ms() - began_ms;
+    task->loop_steps = atomic_load(&task->real->watch.steps) - steps_before;
+    task->took_ms = clock_mono_ms() - began_ms;
 }
 
-static void end_long_job(struct node_background_job *background)
+static void end_long_task(struct node_background_task *background)
 {
     (void)background;
 }
 
-static void submit_long_job(void *arg)
+static void submit_long_task(void *arg)
 {
-    struct long_job *job = arg;
-    job->background = (struct node_background_job){
-        .lane = NODE_BACKGROUND_READ, .run = run_long_job, .done = end_long_job, .forget = end_long_job};
-    background_submit(job->real->node, &job->background);
+    struct long_task *task = arg;
+    task->background = (struct node_background_task){
+        .worker = NODE_BACKGROUND_READ, .run = run_long_task, .done = end_long_task, .forget = end_long_task};
+    background_submit(task->real->node, &task->background);
 }
 
 START_TEST(a_stopping_node_sleeps_while_it_waits_for_a_job)
 {
     char *dir = unit_temp_dir();
     struct node *node = start(dir);
-    struct long_job job = {.real = node_world_arg(node)};
-    net_post(job.real->loop, submit_long_job, &job);
-    unit_wait_for(atomic_load(&job.has_begun));
+    struct long_task task = {.real = node_world_arg(node)};
+    net_post(task.real->loop, submit_long_task, &task);
+    unit_wait_for(atomic_load(&task.has_begun));
 
     node_stop(node, 0);
-    ck_assert_uint_lt(job.loop_steps, 4 * job.took_ms); /* a loop that spins makes hundreds in each millisecond */
+    ck_assert_uint_lt(task.loop_steps, 4 * task.took_ms); /* a loop that spins makes hundreds in each millisecond */
     free(dir);
 }
 END_TEST

@@ -247,8 +247,8 @@ static bool is_next_apply_short(struct machine *machine)
 {
     for (int i = 0; i < 20; i++) {
         node_turn(machine->node);
-        if (machine->job != NULL && node_disk_next(machine->job) == NODE_DISK_APPLY)
-            return node_disk_is_short(machine->job);
+        if (machine->batch != NULL && node_disk_next(machine->batch) == NODE_DISK_APPLY)
+            return node_disk_is_short(machine->batch);
         (void)machine_disk(machine, false);
     }
     ck_abort_msg("no entry is applied");
@@ -399,7 +399,7 @@ START_TEST(a_node_does_not_start_with_such_a_table_on_its_disk)
         struct world *world = test_world(1, NULL);
         struct node *node = world_node(world, 1);
         struct members table = flawed_table(node, has_more_slots);
-        table_put(disk_batch(node), &table);
+        table_put(disk_write_batch(node), &table);
         disk_want_sync(node);
         members_done(&table);
         (void)test_send(world, 1, "writes the batch");

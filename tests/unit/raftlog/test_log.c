@@ -199,7 +199,7 @@ static void overwrite(struct fixture *f, uint32_t number, uint64_t offset, const
     free(path);
 }
 
-/* Place of a payload in the first file, which must have it. */
+/* Offset of a payload in the first file, which must have it. */
 static uint64_t find(struct fixture *f, uint64_t index, uint64_t term, size_t len)
 {
     struct buf file = BUF_INIT;
@@ -330,7 +330,7 @@ START_TEST(damage_before_a_later_write_is_noticed)
 }
 END_TEST
 
-/* A client knows the format and the place of its payload. The search for later writes reads the payload of a torn
+/* A client knows the format and the file offset of its payload. The search for later writes reads the payload of a torn
  * write, like those of an earlier use of the file. */
 START_TEST(a_payload_is_never_taken_for_records)
 {
@@ -343,10 +343,10 @@ START_TEST(a_payload_is_never_taken_for_records)
     uint64_t offset = (uint64_t)f.log->end + 32 + RECORD_HEAD_BYTES + 16;
     buf_append(&payload, "........", -offset % 8);
     for (int i = 0; i < 2; i++) { /* the second write says that the first one is synced */
-        uint64_t place = place_of(1, offset + payload.len);
+        uint64_t file_offset = file_offset_of(1, offset + payload.len);
         raftlog_put_reset(&forged, 1, 1000, 9);
         record_put_end(&forged);
-        (void)record_finish(&forged, place, 0, place, 0);
+        (void)record_finish(&forged, file_offset, 0, file_offset, 0);
         buf_append_bytes(&payload, buf_bytes(&forged.records));
         raftlog_batch_clear(&forged);
     }

@@ -137,7 +137,7 @@ START_TEST(a_flipped_bit_is_harmless_or_found)
     for (uint64_t bit = 0; bit < (4096 + 12 * 1024) * 8; bit += 211) {
         struct fixture f;
         fixture_open(&f, ON_MEMORY);
-        put(&f, 0, 1); /* only the second record: the third place is empty */
+        put(&f, 0, 1); /* only the second record: the third copy is empty */
         fixture_close(&f);
         ck_assert(memdisk_flip_promise(f.disk, bit));
         f.options.accept_short_log = true;
@@ -159,13 +159,13 @@ END_TEST
 /* Sets the number of the newest record of page 0 and corrects its checksum. */
 static void number_newest(struct fixture *f, uint64_t number)
 {
-    enum { HEAD_BYTES = 4096, PLACE_BYTES = 1024, NUMBER_AT = 8, COVERED = 16 + PAGE_SLOTS * 32 };
+    enum { HEAD_BYTES = 4096, COPY_BYTES = 1024, NUMBER_AT = 8, COVERED = 16 + PAGE_SLOTS * 32 };
     struct buf file = BUF_INIT;
     struct engine *engine = memdisk_engine(f->disk);
     assert_ok(engine->ops->open_promise(engine, SIZE_MAX, &file, &f->why));
     size_t newest = 0;
     uint64_t highest = 0;
-    for (size_t at = HEAD_BYTES; at < HEAD_BYTES + 3 * PLACE_BYTES; at += PLACE_BYTES) {
+    for (size_t at = HEAD_BYTES; at < HEAD_BYTES + 3 * COPY_BYTES; at += COPY_BYTES) {
         struct reader reader = reader_of(bytes_of(file.data + at + NUMBER_AT, 8));
         uint64_t found = reader_le64(&reader);
         newest = found > highest ? at : newest;

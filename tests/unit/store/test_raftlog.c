@@ -191,19 +191,19 @@ START_TEST(a_missing_entry_is_refused_unless_it_is_applied)
 {
     for (uint64_t applied = 0; applied <= 5; applied += 5) {
         struct fixture f;
-        uint64_t base, term, last, place = 0;
+        uint64_t base, term, last, file_offset = 0;
         fixture_open(&f, ON_MEMORY);
         for (uint64_t i = 1; i <= 9; i++) {
             put_entries(&f, 4, i, i, 1);
             fixture_write(&f, true);
-            place = i == 3 ? memdisk_log_end(f.disk) : place;
+            file_offset = i == 3 ? memdisk_log_end(f.disk) : file_offset;
         }
         if (applied > 0)
             store_put_applied(f.batch, 4, &(struct row_applied){applied, 1, {0, 0}});
         fixture_write(&f, true);
         fixture_close(&f);
         /* Before the end are the checksum of the write, and the payload of the third entry. */
-        ck_assert(memdisk_flip_log(f.disk, memdisk_log_end(f.disk) - place + 32, 1));
+        ck_assert(memdisk_flip_log(f.disk, memdisk_log_end(f.disk) - file_offset + 32, 1));
         if (applied == 0) {
             assert_err(fixture_try(&f), ERR_LOG_TOO_SHORT);
             f.options.accept_short_log = true;
@@ -223,19 +223,19 @@ START_TEST(only_damage_that_the_promise_file_does_not_cover_is_suspect)
 {
     for (int is_covered = 0; is_covered <= 1; is_covered++) {
         struct fixture f;
-        uint64_t place = 0;
+        uint64_t file_offset = 0;
         bool is_suspect, is_lost;
         fixture_open(&f, ON_MEMORY);
         store_put_slot_value(f.batch, 5, STORE_SLOT_SUSPECT, bytes_of(&(uint8_t){STORE_SUSPECT_ALL}, 1));
         for (uint64_t i = 1; i <= 9; i++) {
             put_entries(&f, 4, i, i, 1);
             fixture_write(&f, true);
-            place = i == 3 ? memdisk_log_end(f.disk) : place;
+            file_offset = i == 3 ? memdisk_log_end(f.disk) : file_offset;
         }
         if (is_covered)
             assert_ok(store_sync_promises(f.store, false, &f.why));
         fixture_close(&f);
-        ck_assert(memdisk_flip_log(f.disk, memdisk_log_end(f.disk) - place + 32, 1));
+        ck_assert(memdisk_flip_log(f.disk, memdisk_log_end(f.disk) - file_offset + 32, 1));
         f.options.accept_short_log = true;
         f.options.boot_id++;
         for (int start = 0; start < 2; start++) {

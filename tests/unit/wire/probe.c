@@ -56,13 +56,13 @@ bool probe_config(struct bytes bytes)
     return true;
 }
 
-/* Each place of a slot has different ids, which are all in the table. */
-static void demand_place(const struct members *members, const struct members_place *place)
+/* Each replica set has different ids, which are all in the table. */
+static void demand_replica_set(const struct members *members, const struct members_replica_set *replica_set)
 {
-    demand(place->count > 0 && place->count <= RAFT_MEMBERS_MAX);
-    for (uint8_t i = 0; i < place->count; i++) {
-        demand(members_find(members, place->ids[i]) != NULL);
-        demand(i == 0 || place->ids[i] > place->ids[i - 1]);
+    demand(replica_set->count > 0 && replica_set->count <= RAFT_MEMBERS_MAX);
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        demand(members_find(members, replica_set->ids[i]) != NULL);
+        demand(i == 0 || replica_set->ids[i] > replica_set->ids[i - 1]);
     }
 }
 
@@ -77,13 +77,13 @@ static void demand_table(const struct members *members)
         live += members_is_live(row);
     }
     demand(live > 0 && live <= MEMBERS_LIVE_MAX);
-    for (uint32_t i = 0; i < members->places_count; i++)
-        demand_place(members, &members->places[i]);
+    for (uint32_t i = 0; i < members->replica_sets_count; i++)
+        demand_replica_set(members, &members->replica_sets[i]);
     for (uint32_t i = 0; i < members->operation.rows_count; i++)
         demand(members_find(members, members->operation.rows[i].id) != NULL);
     for (uint32_t i = 0; i < members->operation.moves_count; i++) {
-        demand(members->operation.moves[i].slot < members->places_count);
-        demand_place(members, &members->operation.moves[i].from);
+        demand(members->operation.moves[i].slot < members->replica_sets_count);
+        demand_replica_set(members, &members->operation.moves[i].from);
     }
 }
 

@@ -108,9 +108,9 @@ static void write_members(struct buf *buf)
     (void)snprintf(row->address, sizeof(row->address), "host1:11110");
     (void)snprintf(row->name, sizeof(row->name), "a");
     (void)snprintf(row->zone, sizeof(row->zone), "rack-1");
-    members.places_count = 1;
-    members.places = alloc_array(1, sizeof(*members.places));
-    members.places[0] = (struct members_place){.count = 1, .ids = {1}};
+    members.replica_sets_count = 1;
+    members.replica_sets = alloc_array(1, sizeof(*members.replica_sets));
+    members.replica_sets[0] = (struct members_replica_set){.count = 1, .ids = {1}};
     members.feature_level = 1;
     members.operation = (struct members_operation){.state = MEMBERS_OPERATION_RUNNING,
                                                    .what = 2,

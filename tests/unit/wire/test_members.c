@@ -18,7 +18,7 @@ static bool is_same_order(const struct members_operation *a, const struct member
         if (a->rows[i].id != b->rows[i].id || a->rows[i].state != b->rows[i].state)
             return false;
     for (uint32_t i = 0; i < a->moves_count; i++) {
-        const struct members_place *x = &a->moves[i].from, *y = &b->moves[i].from;
+        const struct members_replica_set *x = &a->moves[i].from, *y = &b->moves[i].from;
         if (a->moves[i].slot != b->moves[i].slot || x->count != y->count ||
             memcmp(x->ids, y->ids, x->count * sizeof(x->ids[0])) != 0)
             return false;
@@ -30,7 +30,7 @@ static bool is_same(const struct members *a, const struct members *b)
 {
     if (a->replica_count != b->replica_count || a->feature_level != b->feature_level ||
         !is_same_order(&a->operation, &b->operation) || a->rows_count != b->rows_count ||
-        a->places_count != b->places_count)
+        a->replica_sets_count != b->replica_sets_count)
         return false;
     for (uint32_t i = 0; i < a->rows_count; i++) {
         const struct members_row *x = &a->rows[i], *y = &b->rows[i];
@@ -40,9 +40,10 @@ static bool is_same(const struct members *a, const struct members *b)
             strcmp(x->name, y->name) != 0)
             return false;
     }
-    for (uint32_t i = 0; i < a->places_count; i++)
-        if (a->places[i].count != b->places[i].count ||
-            memcmp(a->places[i].ids, b->places[i].ids, a->places[i].count * sizeof(a->places[i].ids[0])) != 0)
+    for (uint32_t i = 0; i < a->replica_sets_count; i++)
+        if (a->replica_sets[i].count != b->replica_sets[i].count ||
+            memcmp(a->replica_sets[i].ids, b->replica_sets[i].ids,
+                   a->replica_sets[i].count * sizeof(a->replica_sets[i].ids[0])) != 0)
             return false;
     return true;
 }
@@ -60,7 +61,7 @@ START_TEST(round_trip_and_every_cut)
         members_done(&again);
         members_copy(&members, &again);
         ck_assert(is_same(&members, &again));
-        ck_assert(again.rows != members.rows && again.places != members.places);
+        ck_assert(again.rows != members.rows && again.replica_sets != members.replica_sets);
         members_done(&again);
         for (size_t len = 0; i < 20 && len < buf.len; len++)
             ck_assert_int_ne(members_decode(bytes_of(buf.data, len), &again, NULL), OK);
@@ -106,13 +107,13 @@ START_TEST(invalid_tables_are_refused)
     members.replica_count = 0;
     ck_assert_int_eq(encoded(&members, MEMBERS_VERSION), ERR_BAD_FORMAT);
     members.replica_count = 3;
-    members.places = alloc_array(1, sizeof(*members.places));
-    members.places_count = 1;
-    members.places[0] = (struct members_place){.count = 1, .ids = {3}}; /* not a member */
+    members.replica_sets = alloc_array(1, sizeof(*members.replica_sets));
+    members.replica_sets_count = 1;
+    members.replica_sets[0] = (struct members_replica_set){.count = 1, .ids = {3}}; /* not a member */
     ck_assert_int_eq(encoded(&members, MEMBERS_VERSION), ERR_BAD_FORMAT);
-    members.places[0] = (struct members_place){.count = 2, .ids = {2, 1}};
+    members.replica_sets[0] = (struct members_replica_set){.count = 2, .ids = {2, 1}};
     ck_assert_int_eq(encoded(&members, MEMBERS_VERSION), ERR_BAD_FORMAT);
-    members.places[0] = (struct members_place){.count = 0};
+    members.replica_sets[0] = (struct members_replica_set){.count = 0};
     ck_assert_int_eq(encoded(&members, MEMBERS_VERSION), ERR_BAD_FORMAT);
     members_done(&members);
     for (uint32_t i = 1; i <= MEMBERS_LIVE_MAX + 1; i++)

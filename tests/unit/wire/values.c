@@ -162,10 +162,11 @@ static void gen_order(struct rng *rng, struct members *members)
         if (gen_bool(rng))
             operation->rows[operation->rows_count++] =
                 (struct members_was){.id = members->rows[i].id, .state = (uint8_t)rng_below(rng, MEMBERS_REMOVED)};
-    operation->moves = alloc_array(members->places_count + 1, sizeof(*operation->moves));
-    for (uint32_t i = 0; i < members->places_count; i++)
+    operation->moves = alloc_array(members->replica_sets_count + 1, sizeof(*operation->moves));
+    for (uint32_t i = 0; i < members->replica_sets_count; i++)
         if (gen_bool(rng))
-            operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = members->places[i]};
+            operation->moves[operation->moves_count++] =
+                (struct members_moved){.slot = i, .from = members->replica_sets[i]};
 }
 
 void gen_members(struct rng *rng, struct members *ret)
@@ -184,13 +185,13 @@ void gen_members(struct rng *rng, struct members *ret)
         (void)snprintf(row->name, sizeof(row->name), "%s", gen_bool(rng) ? "" : "lethe-0");
         (void)snprintf(row->zone, sizeof(row->zone), "%s", gen_bool(rng) ? "" : "rack-1");
     }
-    ret->places_count = (uint32_t)rng_below(rng, 70);
-    ret->places = alloc_array(ret->places_count + 1, sizeof(*ret->places));
-    for (uint32_t i = 0; i < ret->places_count; i++) {
-        struct members_place *place = &ret->places[i];
-        for (uint32_t k = 0; k < ret->rows_count && place->count < RAFT_MEMBERS_MAX; k++)
+    ret->replica_sets_count = (uint32_t)rng_below(rng, 70);
+    ret->replica_sets = alloc_array(ret->replica_sets_count + 1, sizeof(*ret->replica_sets));
+    for (uint32_t i = 0; i < ret->replica_sets_count; i++) {
+        struct members_replica_set *replica_set = &ret->replica_sets[i];
+        for (uint32_t k = 0; k < ret->rows_count && replica_set->count < RAFT_MEMBERS_MAX; k++)
             if (k == 0 || gen_bool(rng))
-                place->ids[place->count++] = ret->rows[k].id;
+                replica_set->ids[replica_set->count++] = ret->rows[k].id;
     }
     ret->feature_level = (uint32_t)rng_below(rng, 9);
     if (gen_bool(rng))

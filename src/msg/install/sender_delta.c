@@ -35,58 +35,58 @@ enum { CHANGES_WINDOW = 65536, CHANNELS_PER_ITERATOR = 4096, ROWS_PER_ITERATOR =
 
 /* Asserts that the base is recent enough. A delta reports deletes only through their records, and those up to the floor
  * may be gone. And it cannot report that a channel was forgotten. */
-static void assert_delta_is_possible(const struct msg_source *source)
+static void assert_delta_is_possible(const struct msg_install_sender *sender)
 {
-    assert(source->kind == MSG_INSTALL_DELTA);
-    assert(source->base >= source->state.floor.index);
-    assert(source->base >= source->state.last_forget_index);
-    assert(source->base <= source->applied.index);
+    assert(sender->kind == MSG_INSTALL_DELTA);
+    assert(sender->base >= sender->state.floor.index);
+    assert(sender->base >= sender->state.last_forget_index);
+    assert(sender->base <= sender->applied.index);
 }
 
 /* STEP_RECORDS: adds the delete records above the base, until the chunk is full. The cursor's `number` is the log index
  * of the last record that was sent. */
-enum err source_add_records(struct chunk_writer *writer, struct why *why)
+enum err sender_add_records(struct chunk_writer *writer, struct why *why)
 {
-    struct msg_source *source = writer->source;
-    uint64_t after_index = MAX(writer->at.number, source->base);
-    assert_delta_is_possible(source);
+    struct msg_install_sender *sender = writer->sender;
+    uint64_t after_index = MAX(writer->at.number, sender->base);
+    assert_delta_is_possible(sender);
 
-    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL,
+    struct store_iter *iter = store_iter_delete_log(sender->store, sender->snapshot, sender->slot, /* channel */ NULL,
                                                     after_index + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         struct store_row row = {.family = STORE_DELETE_LOG,
-                                .slot = source->slot,
+                                .slot = sender->slot,
                                 .number = store_iter_number(iter),
                                 .record = *store_iter_delete_record(iter)};
-        if (!source_add_row(writer, &row))
+        if (!sender_add_row(writer, &row))
             break;
         writer->at.number = row.number;
     }
 
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : source_fault(source, err, "delete log", why);
+    return err == OK ? OK : sender_fault(sender, err, "delete log", why);
 }
 
 /* ---- changes of a channel -------------------------------------------------------------------- */
-static struct channel_rows rows_of(const struct msg_source *source, struct channel channel,
+static struct channel_rows rows_of(const struct msg_install_sender *sender, struct channel channel,
                                    const struct row_channel *row)
 {
-    return (struct channel_rows){source->store, source->snapshot, source->slot, channel, row};
+    return (struct channel_rows){sender->store, sender->snapshot, sender->slot, channel, row};
 }
 
 /* Finds the last message at or before seq, and sets *ret_seq to its seq, or to 0 if there is none. *ret_is_new
  * says whether the message was stored after the log index `base`; its id contains the log index. */
-static enum err probe_message(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t seq,
+static enum err probe_message(struct msg_install_sender *sender, struct channel_rows rows, uint64_t base, uint64_t seq,
                               uint64_t *ret_seq, bool *ret_is_new, struct why *why)
 {
     struct found_message found;
-    enum err err = rows_find_at_or_before(rows, seq, &source->value, &found);
+    enum err err = rows_find_at_or_before(rows, seq, &sender->value, &found);
     *ret_seq = 0;
     *ret_is_new = false;
     if (err == ERR_NOT_FOUND)
         return OK;
     if (err != OK)
-        return source_fault(source, err, "messages", why);
+        return sender_fault(sender, err, "messages", why);
 
     assert_in_tests(found.seq <= seq);
     *ret_seq = found.seq;
@@ -94,12 +94,13 @@ static enum err probe_message(struct msg_source *source, struct channel_rows row
     return OK;
 }
 
-enum err source_find_first_new(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t last_seq,
-                               uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq, struct why *why)
+enum err sender_find_first_new(struct msg_install_sender *sender, struct channel_rows rows, uint64_t base,
+                               uint64_t last_seq, uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq,
+                               struct why *why)
 {
     uint64_t found_seq, high = 0, low = 0, last_old_seq = 0, step = 1;
     bool is_new = false;
-    enum err err = probe_message(source, rows, base, last_seq, &high, &is_new, why);
+    enum err err = probe_message(sender, rows, base, last_seq, &high, &is_new, why);
     if (err != OK)
         return err;
 
@@ -122,7 +123,7 @@ enum err source_find_first_new(struct msg_source *source, struct channel_rows ro
         }
 
         /* probe_seq may be deleted. The probe then finds the nearest message below it, at found_seq. */
-        err = probe_message(source, rows, base, probe_seq, &found_seq, &is_new, why);
+        err = probe_message(sender, rows, base, probe_seq, &found_seq, &is_new, why);
         if (err != OK)
             return err;
         if (is_new) {
@@ -179,9 +180,9 @@ static void add_to_window(struct delta_changes *changes, uint64_t start)
  * last_old_seq, the last message that was stored up to the base. This simply takes all deleted ranges after that
  * message, except those up to window_after, which have been sent. Sending a range that the receiver already has does no
  * harm. */
-static enum err add_starts_of_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
+static enum err add_starts_of_holes(struct msg_install_sender *sender, struct channel_rows rows, struct why *why)
 {
-    struct delta_changes *changes = &source->changes;
+    struct delta_changes *changes = &sender->changes;
     struct store_iter *iter = rows_iter_deleted(rows, MAX(changes->last_old_seq, changes->window_after) + 1,
                                                 MSG_SEQ_MAX, /* descending */ false);
 
@@ -189,7 +190,7 @@ static enum err add_starts_of_holes(struct msg_source *source, struct channel_ro
     for (uint32_t count = 0; count <= CHANGES_WINDOW && store_iter_next(iter); count++)
         add_to_window(changes, store_iter_deleted_row(iter)->start);
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : source_fault(source, err, "deleted ranges", why);
+    return err == OK ? OK : sender_fault(sender, err, "deleted ranges", why);
 }
 
 /* Finds where messages of a channel were deleted since the base, so that the deleted ranges there can be sent. For
@@ -197,20 +198,21 @@ static enum err add_starts_of_holes(struct msg_source *source, struct channel_ro
  *
  * To limit memory, one call collects at most CHANGES_WINDOW seqs, lowest first. It skips the seqs up to `after`, so a
  * later call can fetch the rest. Also records the highest seq deleted since the base in changes->max_deleted_seq. */
-static enum err load_window(struct msg_source *source, struct channel_rows rows, uint64_t after, struct why *why)
+static enum err load_window(struct msg_install_sender *sender, struct channel_rows rows, uint64_t after,
+                            struct why *why)
 {
-    struct delta_changes *changes = &source->changes;
+    struct delta_changes *changes = &sender->changes;
     changes->starts_count = 0;
     changes->has_more_starts = false;
     changes->window_after = after;
 
     /* Holes and skipped seqs have no delete records, so they are found separately. */
-    enum err err = changes->has_deleted_ranges ? add_starts_of_holes(source, rows, why) : OK;
+    enum err err = changes->has_deleted_ranges ? add_starts_of_holes(sender, rows, why) : OK;
     if (err != OK)
         return err;
 
-    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, &rows.channel,
-                                                    source->base + 1, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(sender->store, sender->snapshot, sender->slot, &rows.channel,
+                                                    sender->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (delete_is_edit(&record->origin)) /* the delete log also records edits, which delete nothing */
@@ -224,16 +226,16 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
 
     sort_and_trim_window(changes);
     err = store_iter_done(iter);
-    return err == OK ? OK : source_fault(source, err, "delete log", why);
+    return err == OK ? OK : sender_fault(sender, err, "delete log", why);
 }
 
-/* Finds what has changed in a channel since the base, and caches it in source->changes: the seq of the first new
+/* Finds what has changed in a channel since the base, and caches it in sender->changes: the seq of the first new
  * message, and the start seqs of the new deletes (at most CHANGES_WINDOW of them). Does nothing if the cache already
  * describes this channel, as when the channel spans several chunks. */
-static enum err load_changes(struct msg_source *source, struct channel channel, const struct row_channel *row,
+static enum err load_changes(struct msg_install_sender *sender, struct channel channel, const struct row_channel *row,
                              struct why *why)
 {
-    struct delta_changes *changes = &source->changes;
+    struct delta_changes *changes = &sender->changes;
     struct channel loaded = {changes->channel_type, bytes_of(changes->id, changes->id_len)};
     if (changes->is_loaded && channel_is_equal(loaded, channel))
         return OK;
@@ -246,12 +248,12 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     changes->has_deleted_ranges = row->deleted_count > 0;
 
     enum err err =
-        source_find_first_new(source, rows_of(source, channel, row), source->base, /* last_seq */ MSG_SEQ_MAX,
+        sender_find_first_new(sender, rows_of(sender, channel, row), sender->base, /* last_seq */ MSG_SEQ_MAX,
                               &changes->first_new_seq, &changes->last_old_seq, why);
 
     /* Each delete writes the channel row. So there can be new deletes only if that row was written after the base. */
-    if (err == OK && row->log_index > source->base)
-        err = load_window(source, rows_of(source, channel, row), /* after */ 0, why);
+    if (err == OK && row->log_index > sender->base)
+        err = load_window(sender, rows_of(sender, channel, row), /* after */ 0, why);
     if (err != OK)
         return err;
 
@@ -277,8 +279,8 @@ static bool needs_dedup_scan(const struct delta_changes *changes)
  * writer->at.number remembers the last seq that was sent, here 9. */
 static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
-    struct msg_source *source = writer->source;
-    const struct delta_changes *changes = &source->changes;
+    struct msg_install_sender *sender = writer->sender;
+    const struct delta_changes *changes = &sender->changes;
 
     /* The window has only seqs above window_after. If the cursor were below that, ranges would be missed. */
     assert(changes->window_after <= writer->at.number);
@@ -287,17 +289,17 @@ static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel
         if (start <= writer->at.number)
             continue; /* inside the deleted range that was just sent */
 
-        struct store_row row = {.family = STORE_DELETED, .slot = source->slot, .channel = rows.channel};
+        struct store_row row = {.family = STORE_DELETED, .slot = sender->slot, .channel = rows.channel};
         enum err err = rows_find_deleted_range(rows, start, &row.deleted);
         if (err == ERR_NOT_FOUND)
             err = ERR_CORRUPT; /* a delete record without its deleted range */
         if (err != OK)
-            return source_fault(source, err, "deleted ranges", why);
+            return sender_fault(sender, err, "deleted ranges", why);
         assert_in_tests(row.deleted.start <= start);
         assert_in_tests(row.deleted.end >= start);
 
         row.number = row.deleted.start;
-        if (!source_add_row(writer, &row))
+        if (!sender_add_row(writer, &row))
             return OK;
         writer->at.number = row.deleted.end;
     }
@@ -308,12 +310,12 @@ static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel
  * by the start seqs of the deletes. */
 static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
-    struct delta_changes *changes = &writer->source->changes;
+    struct delta_changes *changes = &writer->sender->changes;
     for (;;) {
         enum err err = OK;
         if (changes->window_after > writer->at.number) {
             /* The window is ahead of the cursor, because the receiver has requested an earlier chunk again. */
-            err = load_window(writer->source, rows, writer->at.number, why);
+            err = load_window(writer->sender, rows, writer->at.number, why);
         }
         if (err == OK)
             err = add_ranges_of_window(writer, rows, why);
@@ -321,7 +323,7 @@ static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_r
             return err;
 
         /* Not all start seqs have fit into the window. Load those after the last range that was sent. */
-        err = load_window(writer->source, rows, writer->at.number, why);
+        err = load_window(writer->sender, rows, writer->at.number, why);
         if (err != OK)
             return err;
     }
@@ -331,34 +333,34 @@ static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_r
 static enum err add_dedup_row(struct chunk_writer *writer, struct channel channel, const struct row_message *row,
                               struct why *why)
 {
-    struct msg_source *source = writer->source;
+    struct msg_install_sender *sender = writer->sender;
 
     /* Find the generation that has the dedup row: the last one that began before the message was stored. They are
      * listed oldest first, and the id of each is the log index at which it began. The loop leaves the result at
      * generations[i - 1]. If i is 0, that generation has expired. */
     uint64_t stored_index = message_id_log_index(row->message_id);
-    uint32_t i = source->state.generations_count;
-    while (i > 0 && source->state.generations[i - 1].id >= stored_index)
+    uint32_t i = sender->state.generations_count;
+    while (i > 0 && sender->state.generations[i - 1].id >= stored_index)
         i--;
     if (row->body.client_msg_no.len == 0 || i == 0)
         return OK; /* the message never had a dedup row, or the row has expired */
 
     struct store_row dedup_row = {.family = STORE_DEDUP,
-                                  .slot = source->slot,
+                                  .slot = sender->slot,
                                   .channel = channel,
-                                  .number = source->state.generations[i - 1].id,
+                                  .number = sender->state.generations[i - 1].id,
                                   .dedup_id = row_dedup_id(channel, row->body.from_uid, row->body.client_msg_no)};
-    enum err err = store_get_dedup(source->store, source->snapshot, source->slot, dedup_row.number, channel,
+    enum err err = store_get_dedup(sender->store, sender->snapshot, sender->slot, dedup_row.number, channel,
                                    dedup_row.dedup_id, &dedup_row.dedup);
     if (err != OK && err != ERR_NOT_FOUND)
-        return source_fault(source, err, "dedup rows", why);
+        return sender_fault(sender, err, "dedup rows", why);
 
     /* An import can store two messages with the same sender and client_msg_no. Both lead to one dedup row, which must
      * be sent only once. So send it only with the message to which it points. */
-    bool is_of_this_message = err == OK && message_id_of(source->slot, dedup_row.dedup.log_index,
+    bool is_of_this_message = err == OK && message_id_of(sender->slot, dedup_row.dedup.log_index,
                                                          dedup_row.dedup.position) == row->message_id;
     if (is_of_this_message)
-        (void)source_add_row(writer, &dedup_row);
+        (void)sender_add_row(writer, &dedup_row);
     return OK;
 }
 
@@ -367,12 +369,12 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
  * PART_MESSAGES, which continues after that seq. */
 static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
-    struct msg_source *source = writer->source;
+    struct msg_install_sender *sender = writer->sender;
     struct row_message row;
-    enum err err = store_get_message(source->store, source->snapshot, source->slot, channel, writer->at.number,
-                                     &source->value, &row);
+    enum err err = store_get_message(sender->store, sender->snapshot, sender->slot, channel, writer->at.number,
+                                     &sender->value, &row);
     if (err != OK)
-        return source_fault(source, err, "messages", why);
+        return sender_fault(sender, err, "messages", why);
 
     err = add_dedup_row(writer, channel, &row, why);
     if (err == OK && !writer->is_full)
@@ -384,50 +386,50 @@ static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channe
  * chunk is full. writer->at.number is the seq of the last message that was sent. */
 static enum err add_edited_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
-    struct msg_source *source = writer->source;
+    struct msg_install_sender *sender = writer->sender;
     /* The index of edits has one row for each edited message: its seq, and the log index of its last edit. */
-    struct store_iter *iter = store_iter_edits(source->store, source->snapshot, source->slot, channel,
-                                               writer->at.number + 1, source->changes.last_old_seq);
+    struct store_iter *iter = store_iter_edits(sender->store, sender->snapshot, sender->slot, channel,
+                                               writer->at.number + 1, sender->changes.last_old_seq);
     enum err err = OK;
     while (err == OK && !writer->is_full && store_iter_next(iter)) {
         struct store_row row = {
-            .family = STORE_MESSAGES, .slot = source->slot, .channel = channel, .number = store_iter_number(iter)};
-        if (store_iter_edit(iter)->log_index <= source->base)
+            .family = STORE_MESSAGES, .slot = sender->slot, .channel = channel, .number = store_iter_number(iter)};
+        if (store_iter_edit(iter)->log_index <= sender->base)
             continue;
 
-        err = store_get_message(source->store, source->snapshot, source->slot, channel, row.number, &source->value,
+        err = store_get_message(sender->store, sender->snapshot, sender->slot, channel, row.number, &sender->value,
                                 &row.message);
-        if (err == OK && source_add_row(writer, &row))
+        if (err == OK && sender_add_row(writer, &row))
             writer->at.number = row.number;
     }
 
     enum err iter_err = store_iter_done(iter);
     err = err == OK ? iter_err : err;
-    return err == OK ? OK : source_fault(source, err, "edited messages", why);
+    return err == OK ? OK : sender_fault(sender, err, "edited messages", why);
 }
 
 /* Adds the messages that were stored after the base. Each is followed by its dedup row, unless PART_DEDUP_SCAN will
  * send the dedup rows of this channel. */
 static enum err add_new_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
-    struct msg_source *source = writer->source;
-    const struct delta_changes *changes = &source->changes;
+    struct msg_install_sender *sender = writer->sender;
+    const struct delta_changes *changes = &sender->changes;
     if (changes->first_new_seq == 0) /* no new messages */
         return OK;
 
     /* Begin at the first new message, or after the last one that an earlier chunk has sent. */
     uint64_t from = writer->at.number >= changes->first_new_seq ? writer->at.number + 1 : changes->first_new_seq;
-    struct store_iter *iter = store_iter_messages(source->store, source->snapshot, source->slot, channel, from,
+    struct store_iter *iter = store_iter_messages(sender->store, sender->snapshot, sender->slot, channel, from,
                                                   MSG_SEQ_MAX, /* descending */ false);
     enum err err = OK;
     while (err == OK && !writer->is_full && store_iter_next(iter)) {
         struct store_row row = {.family = STORE_MESSAGES,
-                                .slot = source->slot,
+                                .slot = sender->slot,
                                 .channel = channel,
                                 .number = store_iter_number(iter),
                                 .message = *store_iter_message(iter)};
-        assert_in_tests(message_id_log_index(row.message.message_id) > source->base);
-        if (!source_add_row(writer, &row))
+        assert_in_tests(message_id_log_index(row.message.message_id) > sender->base);
+        if (!sender_add_row(writer, &row))
             break;
         writer->at.number = row.number;
 
@@ -440,27 +442,27 @@ static enum err add_new_messages(struct chunk_writer *writer, struct channel cha
 
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err != OK)
-        return source_fault(source, iter_err, "messages", why);
+        return sender_fault(sender, iter_err, "messages", why);
     return err;
 }
 
 /* Whether the receiver needs a row that a scan has found. Normally it needs those above the base. The row is a dedup
  * row or is of the family STORE_USERS. */
-static bool receiver_needs(const struct msg_source *source, const struct store_row *row)
+static bool receiver_needs(const struct msg_install_sender *sender, const struct store_row *row)
 {
     if (row->family == STORE_DEDUP)
-        return row->dedup.log_index > source->base;
+        return row->dedup.log_index > sender->base;
     if (row->kind == STORE_USERS_PROOF)
-        return row->proof.log_index > source->base;
+        return row->proof.log_index > sender->base;
     if (row->kind == STORE_USERS_JOB)
-        return row->delete_job.changed_index > source->base;
+        return row->delete_job.changed_index > sender->base;
 
     /* This is a user row. User rows can be removed when a delete job ends, and by the command DROP_SENDERS. If either
      * has happened after the base, the delta cannot say which rows are gone. The receiver then removes all its user
      * rows, and so needs the unchanged ones too. */
     bool may_have_removed_rows =
-        source->job_changed_index > source->base || source->state.senders_dropped_index > source->base;
-    return may_have_removed_rows || user_row_changed_index(&row->user_channel) > source->base;
+        sender->job_changed_index > sender->base || sender->state.senders_dropped_index > sender->base;
+    return may_have_removed_rows || user_row_changed_index(&row->user_channel) > sender->base;
 }
 
 /* Reads the rows of `range` from the cursor on, and adds those that the receiver needs. `what` names them in an error.
@@ -468,10 +470,10 @@ static bool receiver_needs(const struct msg_source *source, const struct store_r
 static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range range, const char *what,
                           bool *ret_hit_read_limit, struct why *why)
 {
-    struct msg_source *source = writer->source;
-    range.slot = source->slot;
+    struct msg_install_sender *sender = writer->sender;
+    range.slot = sender->slot;
     range.after = bytes_of(writer->at.key, writer->at.key_len);
-    struct store_raw *iter = store_raw_open(source->store, source->snapshot, &range);
+    struct store_raw *iter = store_raw_open(sender->store, sender->snapshot, &range);
 
     enum err err = OK;
     uint32_t rows_read = 0;
@@ -482,8 +484,8 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
         if (err != OK)
             break;
 
-        if (receiver_needs(source, &row) &&
-            !source_add(writer, range.family, store_raw_key(iter), store_raw_value(iter)))
+        if (receiver_needs(sender, &row) &&
+            !sender_add(writer, range.family, store_raw_key(iter), store_raw_value(iter)))
             break;
         cursor_set_key(&writer->at, store_raw_key(iter));
     }
@@ -491,7 +493,7 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
     *ret_hit_read_limit = rows_read == ROWS_PER_ITERATOR;
     enum err iter_err = store_raw_done(iter);
     err = err == OK ? iter_err : err;
-    return err == OK ? OK : source_fault(source, err, what, why);
+    return err == OK ? OK : sender_fault(sender, err, what, why);
 }
 
 /* PART_DEDUP_SCAN: adds to the chunk the channel's dedup rows that the receiver lacks. Normally there is nothing to do,
@@ -500,9 +502,9 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
  * function scans the channel's dedup rows in each generation. */
 static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
-    const struct msg_source *source = writer->source;
-    const struct slot_state *state = &source->state;
-    if (!needs_dedup_scan(&source->changes))
+    const struct msg_install_sender *sender = writer->sender;
+    const struct slot_state *state = &sender->state;
+    if (!needs_dedup_scan(&sender->changes))
         return OK;
 
     for (uint32_t i = 0; i < state->generations_count; i++) {
@@ -510,7 +512,7 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
         /* Skip a generation that has no rows above the base, or that earlier chunks have sent. The id of a generation
          * is the log index at which it began. So if the next one has id 101, this one has rows up to log index 100, and
          * a receiver with base 100 has them all. */
-        bool is_before_base = i + 1 < state->generations_count && state->generations[i + 1].id <= source->base + 1;
+        bool is_before_base = i + 1 < state->generations_count && state->generations[i + 1].id <= sender->base + 1;
         bool is_sent = id < writer->at.generation;
         if (is_before_base || is_sent || state->generations[i].rows == 0)
             continue;
@@ -547,7 +549,7 @@ static void enter_part(struct install_cursor *at, enum install_part part)
  * cursor stands. If they all fit into the chunk, it moves the cursor to the next part. */
 static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
-    assert(writer->source->changes.is_loaded);
+    assert(writer->sender->changes.is_loaded);
     const struct row_channel *row = rows.row;
     enum install_part next_part = PART_END;
     enum err err = OK;
@@ -563,7 +565,7 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
         return add_pending_dedup_row(writer, rows.channel, why);
     case PART_MESSAGES:
         /* Each edit writes the channel row, so there are new edits only if that row is above the base. */
-        if (row->edited_count > 0 && row->log_index > writer->source->base)
+        if (row->edited_count > 0 && row->log_index > writer->sender->base)
             err = add_edited_messages(writer, rows.channel, why);
         if (err == OK && !writer->is_full)
             err = add_new_messages(writer, rows.channel, why);
@@ -571,7 +573,7 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
         break;
     case PART_ROW:
         /* If the row does not fit, is_full keeps the cursor in this part. */
-        (void)source_add_row(
+        (void)sender_add_row(
             writer, &(struct store_row){
                         .family = STORE_CHANNELS, .slot = rows.slot, .channel = rows.channel, .channel_row = *row});
         next_part = PART_DEDUP_SCAN;
@@ -592,24 +594,24 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
 static enum err add_channel(struct chunk_writer *writer, const struct row_channel *row, struct why *why)
 {
     struct channel channel = cursor_channel(&writer->at);
-    enum err err = load_changes(writer->source, channel, row, why);
+    enum err err = load_changes(writer->sender, channel, row, why);
     while (err == OK && !writer->is_full && writer->at.part != PART_END)
-        err = add_part(writer, rows_of(writer->source, channel, row), why);
+        err = add_part(writer, rows_of(writer->sender, channel, row), why);
     return err;
 }
 
 /* ---- from channel to channel ------------------------------------------------------------------------ */
 /* Sets *ret to whether the channel row or the channel's last message was written after the base. */
-static enum err check_changed(struct msg_source *source, struct channel channel, const struct row_channel *row,
+static enum err check_changed(struct msg_install_sender *sender, struct channel channel, const struct row_channel *row,
                               bool *ret, struct why *why)
 {
     uint64_t seq;
-    if (row->log_index > source->base) {
+    if (row->log_index > sender->base) {
         *ret = true;
         return OK;
     }
     /* A send does not write the channel row, so test the last message too. */
-    return probe_message(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &seq, ret, why);
+    return probe_message(sender, rows_of(sender, channel, row), sender->base, MSG_SEQ_MAX, &seq, ret, why);
 }
 
 /* Adds the changed channels that follow the channel in *last_examined, and moves *last_examined along. So that no
@@ -617,8 +619,8 @@ static enum err check_changed(struct msg_source *source, struct channel channel,
 static enum err add_next_channels(struct chunk_writer *writer, struct install_cursor *last_examined,
                                   bool *ret_hit_read_limit, struct why *why)
 {
-    struct msg_source *source = writer->source;
-    struct store_iter *iter = store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY,
+    struct msg_install_sender *sender = writer->sender;
+    struct store_iter *iter = store_iter_channels(sender->store, sender->snapshot, sender->slot, CHANNEL_TYPE_ANY,
                                                   BYTES_NONE, cursor_channel(last_examined));
 
     enum err err = OK;
@@ -630,7 +632,7 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
         channels_read++;
         cursor_set_channel(last_examined, channel);
 
-        err = check_changed(source, channel, row, &has_changed, why);
+        err = check_changed(sender, channel, row, &has_changed, why);
         if (err == OK && has_changed) {
             cursor_set_channel(&writer->at, channel);
             enter_part(&writer->at, PART_DELETED_RANGES);
@@ -641,24 +643,24 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
     *ret_hit_read_limit = channels_read == CHANNELS_PER_ITERATOR;
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err != OK)
-        return source_fault(source, iter_err, "channels", why);
+        return sender_fault(sender, iter_err, "channels", why);
     return err;
 }
 
 /* Continues with the channel in which the previous chunk ended. */
 static enum err continue_channel(struct chunk_writer *writer, struct why *why)
 {
-    struct msg_source *source = writer->source;
+    struct msg_install_sender *sender = writer->sender;
     struct store_value value;
     struct row_channel row;
     store_value_init(&value);
     enum err err =
-        store_get_channel(source->store, source->snapshot, source->slot, cursor_channel(&writer->at), &value, &row);
+        store_get_channel(sender->store, sender->snapshot, sender->slot, cursor_channel(&writer->at), &value, &row);
 
     if (err == ERR_NOT_FOUND)
-        err = why_set(why, ERR_BAD_FORMAT, "the cursor is at a channel that slot %u does not have", source->slot);
+        err = why_set(why, ERR_BAD_FORMAT, "the cursor is at a channel that slot %u does not have", sender->slot);
     else if (err != OK)
-        (void)source_fault(source, err, "channels", why); /* only fills *why */
+        (void)sender_fault(sender, err, "channels", why); /* only fills *why */
     else
         err = add_channel(writer, &row, why);
     store_value_done(&value);
@@ -666,9 +668,9 @@ static enum err continue_channel(struct chunk_writer *writer, struct why *why)
 }
 
 /* STEP_CHANGES: adds the changed rows of one channel after another, from the cursor on, until the chunk is full. */
-enum err source_add_changes(struct chunk_writer *writer, struct why *why)
+enum err sender_add_changes(struct chunk_writer *writer, struct why *why)
 {
-    assert_delta_is_possible(writer->source);
+    assert_delta_is_possible(writer->sender);
     enum err err = OK;
     bool cursor_has_channel = writer->at.id_len != 0;
     bool last_chunk_ended_inside_channel = cursor_has_channel && writer->at.part != PART_END;
@@ -687,7 +689,7 @@ enum err source_add_changes(struct chunk_writer *writer, struct why *why)
 }
 
 /* ---- users ----------------------------------------------------------------------------------------- */
-enum err source_add_changed_users(struct chunk_writer *writer, struct why *why)
+enum err sender_add_changed_users(struct chunk_writer *writer, struct why *why)
 {
     enum err err = OK;
     bool may_have_more_rows = true;

@@ -7,7 +7,7 @@
  *
  * A full install sends the values of the slot, then messages, channels, deleted ranges, delete records, dedup rows and
  * user rows, each in key order and as they are stored. Reading a row checks its CRC. Iterators are closed at the end of
- * each chunk. source_delta.c produces the rows of a delta.
+ * each chunk. sender_delta.c produces the rows of a delta.
  *
  * A table can be damaged in a part that holds only deleted messages. A full install skips such damage. */
 #include <stdlib.h>
@@ -16,11 +16,11 @@
 #include "msg/install/installing.h"
 #include "store/jobs.h"
 
-enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why)
+enum err sender_fault(const struct msg_install_sender *sender, enum err err, const char *what, struct why *why)
 {
     if (err == ERR_NOT_FOUND)
         err = ERR_CORRUPT; /* this row must exist */
-    return why_set(why, err, "cannot read the %s of slot %u for an install", what, source->slot);
+    return why_set(why, err, "cannot read the %s of slot %u for an install", what, sender->slot);
 }
 
 /* The visitor of load_delta_limits. The index of ended jobs ascends by the log index of their last change
@@ -31,82 +31,83 @@ static bool note_last_job_change(void *changed_index, const struct job_entry *en
     return true;
 }
 
-/* Sets the two log indexes with which the base of a delta is later compared. With a base below source->first_base, no
- * delta is possible. With a base below source->job_changed_index, the delta must send all user rows. */
-static enum err load_delta_limits(struct msg_source *source, struct why *why)
+/* Sets the two log indexes with which the base of a delta is later compared. With a base below sender->first_base, no
+ * delta is possible. With a base below sender->job_changed_index, the delta must send all user rows. */
+static enum err load_delta_limits(struct msg_install_sender *sender, struct why *why)
 {
     /* A delta needs all delete records after its base, so the base must not be below the floor. Nor may it be below the
      * last FORGET command. No row is left that could tell the receiver which channel to remove. */
-    source->first_base = MAX(source->state.floor.index, source->state.last_forget_index);
+    sender->first_base = MAX(sender->state.floor.index, sender->state.last_forget_index);
 
     /* When a delete job ends, it may remove user rows. A delta cannot name the removed rows, so it has to send all that
      * remain. Find the last change of any ended job. job_changed_index stays 0 if there is none after first_base. */
-    const struct job_range ended = jobs_changed_after(source->first_base);
-    enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_last_job_change,
-                                    &source->job_changed_index);
-    return err == OK ? OK : source_fault(source, err, "delete jobs", why);
+    const struct job_range ended = jobs_changed_after(sender->first_base);
+    enum err err = store_visit_jobs(sender->store, sender->snapshot, sender->slot, ended, note_last_job_change,
+                                    &sender->job_changed_index);
+    return err == OK ? OK : sender_fault(sender, err, "delete jobs", why);
 }
 
-enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret, struct why *why)
+enum err msg_install_sender_open(struct msg *msg, uint32_t slot, struct msg_install_sender **ret, struct why *why)
 {
-    struct msg_source *source = alloc_zero(sizeof(*source));
-    source->store = msg->store;
-    source->slot = slot;
-    source->snapshot = store_snapshot_new(msg->store);
-    store_value_init(&source->value);
+    struct msg_install_sender *sender = alloc_zero(sizeof(*sender));
+    sender->store = msg->store;
+    sender->slot = slot;
+    sender->snapshot = store_snapshot_new(msg->store);
+    store_value_init(&sender->value);
 
-    enum err err = store_get_applied(source->store, source->snapshot, slot, &source->applied);
+    enum err err = store_get_applied(sender->store, sender->snapshot, slot, &sender->applied);
     if (err != OK)
-        source_fault(source, err, "applied index", why); /* fills *why */
+        sender_fault(sender, err, "applied index", why); /* fills *why */
     else
-        err = slot_read_state(source->store, source->snapshot, slot, &source->state, why);
+        err = slot_read_state(sender->store, sender->snapshot, slot, &sender->state, why);
     if (err == OK)
-        err = load_delta_limits(source, why);
+        err = load_delta_limits(sender, why);
 
     if (err != OK) {
-        msg_source_close(source);
+        msg_install_sender_close(sender);
         return err;
     }
-    *ret = source;
+    *ret = sender;
     return OK;
 }
 
-void msg_source_close(struct msg_source *source)
+void msg_install_sender_close(struct msg_install_sender *sender)
 {
-    if (source == NULL)
+    if (sender == NULL)
         return;
-    store_snapshot_free(source->store, source->snapshot);
-    store_value_done(&source->value);
-    buf_done(&source->key);
-    buf_done(&source->row);
-    free(source->changes.starts);
-    free(source);
+    store_snapshot_free(sender->store, sender->snapshot);
+    store_value_done(&sender->value);
+    buf_done(&sender->key);
+    buf_done(&sender->row);
+    free(sender->changes.starts);
+    free(sender);
 }
 
-void msg_source_info(const struct msg_source *source, struct msg_source_info *ret)
+void msg_install_sender_info(const struct msg_install_sender *sender, struct msg_install_sender_info *ret)
 {
-    *ret = (struct msg_source_info){.applied_index = source->applied.index,
-                                    .applied_term = source->applied.term,
-                                    .digest = source->applied.digest,
-                                    .floor = source->state.floor.index};
+    *ret = (struct msg_install_sender_info){.applied_index = sender->applied.index,
+                                            .applied_term = sender->applied.term,
+                                            .digest = sender->applied.digest,
+                                            .floor = sender->state.floor.index};
 }
 
-enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind, uint64_t base, struct why *why)
+enum err msg_install_sender_start(struct msg_install_sender *sender, enum msg_install_kind kind, uint64_t base,
+                                  struct why *why)
 {
-    assert(source->kind == 0); /* a sender is started only once */
+    assert(sender->kind == 0); /* a sender is started only once */
     assert(kind == MSG_INSTALL_DELTA || kind == MSG_INSTALL_FULL);
     assert(kind == MSG_INSTALL_DELTA || base == 0);
 
     /* A delta must report all deletes since its base. The slot knows them only since first_base. */
-    if (kind == MSG_INSTALL_DELTA && (base < source->first_base || base > source->applied.index)) {
+    if (kind == MSG_INSTALL_DELTA && (base < sender->first_base || base > sender->applied.index)) {
         return why_set(why, ERR_CONFLICT,
                        "cannot make a delta of slot %u since %" PRIu64 ": deletes are known since %" PRIu64
                        ", the applied index is %" PRIu64,
-                       source->slot, base, source->first_base, source->applied.index);
+                       sender->slot, base, sender->first_base, sender->applied.index);
     }
 
-    source->kind = kind;
-    source->base = base;
+    sender->kind = kind;
+    sender->base = base;
     return OK;
 }
 
@@ -122,7 +123,7 @@ static uint64_t record_bytes(struct bytes key, struct bytes value)
     return ret;
 }
 
-bool source_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value)
+bool sender_add(struct chunk_writer *writer, enum store_family family, struct bytes key, struct bytes value)
 {
     assert_in_tests(!writer->is_full); /* a smaller row must not overtake one that did not fit */
     const struct chunk_out *chunk = writer->chunk;
@@ -146,33 +147,33 @@ bool source_add(struct chunk_writer *writer, enum store_family family, struct by
     return true;
 }
 
-bool source_add_row(struct chunk_writer *writer, const struct store_row *row)
+bool sender_add_row(struct chunk_writer *writer, const struct store_row *row)
 {
-    struct msg_source *source = writer->source;
-    store_row_encode(row, &source->key, &source->row);
-    return source_add(writer, row->family, buf_bytes(&source->key), buf_bytes(&source->row));
+    struct msg_install_sender *sender = writer->sender;
+    store_row_encode(row, &sender->key, &sender->row);
+    return sender_add(writer, row->family, buf_bytes(&sender->key), buf_bytes(&sender->row));
 }
 
 /* Sends the replicated slot values. */
-enum err source_add_values(struct chunk_writer *writer, struct why *why)
+enum err sender_add_values(struct chunk_writer *writer, struct why *why)
 {
     const enum store_slot_key *keys = store_replicated_keys;
-    struct msg_source *source = writer->source;
+    struct msg_install_sender *sender = writer->sender;
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++) {
         /* The keys ascend, and the cursor has the last one that was sent. */
         if (keys[i] <= writer->at.number)
             continue;
 
-        /* row.small gets the bytes of the value. They stay in the buffer source->value. */
-        struct store_row row = {.family = STORE_SLOTS, .slot = source->slot, .number = keys[i]};
+        /* row.small gets the bytes of the value. They stay in the buffer sender->value. */
+        struct store_row row = {.family = STORE_SLOTS, .slot = sender->slot, .number = keys[i]};
         enum err err =
-            store_get_slot_value(source->store, source->snapshot, source->slot, keys[i], &source->value, &row.small);
+            store_get_slot_value(sender->store, sender->snapshot, sender->slot, keys[i], &sender->value, &row.small);
         if (err == ERR_NOT_FOUND)
             continue;
         if (err != OK)
-            return source_fault(source, err, "values", why);
+            return sender_fault(sender, err, "values", why);
 
-        if (!source_add_row(writer, &row))
+        if (!sender_add_row(writer, &row))
             return OK;
         writer->at.number = keys[i];
     }
@@ -182,12 +183,12 @@ enum err source_add_values(struct chunk_writer *writer, struct why *why)
 /* Adds the rows of a family that come after the cursor's key, as they are stored, until the chunk is full. */
 static enum err add_stored_rows(struct chunk_writer *writer, enum store_family family)
 {
-    struct msg_source *source = writer->source;
+    struct msg_install_sender *sender = writer->sender;
     struct store_raw_range range = {
-        .family = family, .slot = source->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
-    struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
+        .family = family, .slot = sender->slot, .after = bytes_of(writer->at.key, writer->at.key_len)};
+    struct store_raw *raw = store_raw_open(sender->store, sender->snapshot, &range);
     while (store_raw_next(raw)) {
-        if (!source_add(writer, family, store_raw_key(raw), store_raw_value(raw)))
+        if (!sender_add(writer, family, store_raw_key(raw), store_raw_value(raw)))
             break;
         cursor_set_key(&writer->at, store_raw_key(raw));
     }
@@ -197,17 +198,17 @@ static enum err add_stored_rows(struct chunk_writer *writer, enum store_family f
 /* Runs a step of a full install that only copies the rows of one family. */
 static enum err add_family(struct chunk_writer *writer, enum store_family family, struct why *why)
 {
-    assert(writer->source->kind == MSG_INSTALL_FULL);
+    assert(writer->sender->kind == MSG_INSTALL_FULL);
     assert(writer->at.step == step_of_family(family)); /* the sink expects this order */
     enum err err = add_stored_rows(writer, family);
-    return err == OK ? OK : source_fault(writer->source, err, "rows", why);
+    return err == OK ? OK : sender_fault(writer->sender, err, "rows", why);
 }
 
 /* Moves the cursor to the key of the message `seq`, which need not exist, so that the next row comes after it. */
 static void move_cursor_to(struct chunk_writer *writer, struct channel channel, uint64_t seq)
 {
-    store_message_key(writer->source->slot, channel, seq, &writer->source->key);
-    cursor_set_key(&writer->at, buf_bytes(&writer->source->key));
+    store_message_key(writer->sender->slot, channel, seq, &writer->sender->key);
+    cursor_set_key(&writer->at, buf_bytes(&writer->sender->key));
 }
 
 /* Moves the cursor before the first message of the channel after `channel` (empty id: of the slot's first channel).
@@ -215,15 +216,15 @@ static void move_cursor_to(struct chunk_writer *writer, struct channel channel, 
 static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel channel, bool *ret_found,
                                      struct why *why)
 {
-    const struct msg_source *source = writer->source;
+    const struct msg_install_sender *sender = writer->sender;
     struct store_iter *iter =
-        store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY, BYTES_NONE, channel);
+        store_iter_channels(sender->store, sender->snapshot, sender->slot, CHANNEL_TYPE_ANY, BYTES_NONE, channel);
     *ret_found = store_iter_next(iter);
     if (*ret_found)
         move_cursor_to(writer, store_iter_channel(iter), /* seq */ 0);
 
     enum err err = store_iter_done(iter);
-    return err == OK ? OK : source_fault(source, err, "channels", why);
+    return err == OK ? OK : sender_fault(sender, err, "channels", why);
 }
 
 /* Called when the iterator over the messages has met a damaged part of a table, right after the cursor. The rows of
@@ -235,7 +236,7 @@ static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel
  * After OK with *ret_has_more, the caller reads on from the new cursor. */
 static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_more, struct why *why)
 {
-    struct msg_source *source = writer->source;
+    struct msg_install_sender *sender = writer->sender;
     struct channel channel = {0};
     uint64_t cursor_seq;
     struct row_deleted deleted_range;
@@ -247,10 +248,10 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
         return skip_to_next_channel(writer, channel, ret_has_more, why);
 
     /* Seqs that were never used are stored as deleted ranges too (skipped.c), so this finds every gap in a channel. */
-    enum err err = store_find_deleted_at_or_before(source->store, source->snapshot, source->slot, channel,
+    enum err err = store_find_deleted_at_or_before(sender->store, sender->snapshot, sender->slot, channel,
                                                    cursor_seq + 1, &deleted_range);
     if (err != OK && err != ERR_NOT_FOUND)
-        return source_fault(source, err, "deleted ranges", why);
+        return sender_fault(sender, err, "deleted ranges", why);
     if (err == OK && deleted_range.end > cursor_seq) {
         move_cursor_to(writer, channel, deleted_range.end);
         *ret_has_more = true;
@@ -260,14 +261,14 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
     /* The next seq is not deleted, so look its message up directly. If there is none, the whole channel has been sent.
      * If the message exists or cannot be read, fail: the iterator cannot deliver it, and it must not be skipped. */
     err =
-        store_get_message(source->store, source->snapshot, source->slot, channel, cursor_seq + 1, &source->value, &row);
+        store_get_message(sender->store, sender->snapshot, sender->slot, channel, cursor_seq + 1, &sender->value, &row);
     if (err == ERR_NOT_FOUND)
         return skip_to_next_channel(writer, channel, ret_has_more, why);
     return why_set(why, err == OK ? ERR_CORRUPT : err, "message %" PRIu64 " of channel %u/%.*s is damaged",
                    cursor_seq + 1, channel.type, (int)channel.id.len, (const char *)channel.id.data);
 }
 
-enum err source_add_messages(struct chunk_writer *writer, struct why *why)
+enum err sender_add_messages(struct chunk_writer *writer, struct why *why)
 {
     bool has_more_rows = true;
     enum err err = add_stored_rows(writer, STORE_MESSAGES);
@@ -281,7 +282,7 @@ enum err source_add_messages(struct chunk_writer *writer, struct why *why)
         if (has_more_rows)
             err = add_stored_rows(writer, STORE_MESSAGES);
     }
-    return err == OK ? OK : source_fault(writer->source, err, "messages", why);
+    return err == OK ? OK : sender_fault(writer->sender, err, "messages", why);
 }
 
 /* Adds the rows of the cursor's step, until the step ends or the chunk is full. */
@@ -289,9 +290,9 @@ static enum err add_rows_of_step(struct chunk_writer *writer, struct why *why)
 {
     switch ((enum install_step)writer->at.step) {
     case STEP_VALUES:
-        return source_add_values(writer, why);
+        return sender_add_values(writer, why);
     case STEP_MESSAGES: /* from here on, the steps of a full install */
-        return source_add_messages(writer, why);
+        return sender_add_messages(writer, why);
     case STEP_CHANNELS:
         return add_family(writer, STORE_CHANNELS, why);
     case STEP_DELETED:
@@ -303,11 +304,11 @@ static enum err add_rows_of_step(struct chunk_writer *writer, struct why *why)
     case STEP_USERS:
         return add_family(writer, STORE_USERS, why);
     case STEP_RECORDS: /* from here on, the steps of a delta */
-        return source_add_records(writer, why);
+        return sender_add_records(writer, why);
     case STEP_CHANGES:
-        return source_add_changes(writer, why);
+        return sender_add_changes(writer, why);
     case STEP_CHANGED_USERS:
-        return source_add_changed_users(writer, why);
+        return sender_add_changed_users(writer, why);
     case STEP_DONE:
         break;
     }
@@ -334,36 +335,37 @@ static void enter_next_step(struct install_cursor *at)
 }
 
 /* Decodes a cursor, and checks that it belongs to this sender. Empty bytes give the cursor of the beginning. */
-static enum err read_cursor(const struct msg_source *source, struct bytes bytes, struct install_cursor *ret,
+static enum err read_cursor(const struct msg_install_sender *sender, struct bytes bytes, struct install_cursor *ret,
                             struct why *why)
 {
     if (bytes.len == 0) {
         memset(ret, 0, sizeof(*ret));
-        ret->kind = (uint8_t)source->kind;
+        ret->kind = (uint8_t)sender->kind;
         ret->step = STEP_VALUES;
-        ret->base = source->base;
-        ret->target = source->applied.index;
+        ret->base = sender->base;
+        ret->target = sender->applied.index;
         return OK;
     }
 
     enum err err = cursor_decode(bytes, ret, why);
     if (err != OK)
         return err;
-    if (ret->kind != source->kind || ret->base != source->base || ret->target != source->applied.index)
-        return why_set(why, ERR_BAD_FORMAT, "the cursor belongs to another install of slot %u", source->slot);
+    if (ret->kind != sender->kind || ret->base != sender->base || ret->target != sender->applied.index)
+        return why_set(why, ERR_BAD_FORMAT, "the cursor belongs to another install of slot %u", sender->slot);
     return OK;
 }
 
-enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_t max_rows, size_t max_bytes,
-                         struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done, struct why *why)
+enum err msg_install_sender_next(struct msg_install_sender *sender, struct bytes cursor, uint32_t max_rows,
+                                 size_t max_bytes, struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done,
+                                 struct why *why)
 {
-    assert(source->kind != 0); /* msg_source_start was called */
+    assert(sender->kind != 0); /* msg_install_sender_start was called */
     struct chunk_writer writer;
-    enum err err = read_cursor(source, cursor, &writer.at, why);
+    enum err err = read_cursor(sender, cursor, &writer.at, why);
     if (err != OK)
         return err;
 
-    writer.source = source;
+    writer.sender = sender;
     writer.chunk = chunk;
     writer.max_rows = max_rows != 0 ? max_rows : WIRE_CHUNK_ROWS_MAX;
     writer.max_bytes = max_bytes != 0 ? max_bytes : WIRE_CHUNK_SOFT_BYTES;
@@ -385,17 +387,18 @@ enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_
     return OK;
 }
 
-enum err msg_source_end(const struct msg_source *source, struct bytes cursor, struct chunk_end *ret, struct why *why)
+enum err msg_install_sender_end(const struct msg_install_sender *sender, struct bytes cursor, struct chunk_end *ret,
+                                struct why *why)
 {
     struct install_cursor at;
-    enum err err = read_cursor(source, cursor, &at, why);
+    enum err err = read_cursor(sender, cursor, &at, why);
     if (err != OK)
         return err;
     if (at.step != STEP_DONE)
-        return why_set(why, ERR_BAD_FORMAT, "this install of slot %u is not complete", source->slot);
+        return why_set(why, ERR_BAD_FORMAT, "this install of slot %u is not complete", sender->slot);
 
-    ret->target = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
-    ret->digest = source->applied.digest;
+    ret->target = (struct raft_pos){.term = sender->applied.term, .index = sender->applied.index};
+    ret->digest = sender->applied.digest;
     /* The frame has the number of rows of each family. Its unused counts are 0. */
     memset(ret->counts, 0, sizeof(ret->counts));
     memcpy(ret->counts, at.counts, sizeof(at.counts));
