@@ -174,7 +174,8 @@ static struct msg_query query_of(struct rng *rng, struct arena *arena, uint8_t k
     if (kind == MSG_QUERY_CHANNELS)
         query.channels = (struct msg_channels_query){.type = -1, .after = channel, .limit = 5};
     if (kind == MSG_QUERY_FEED)
-        query.feed = (struct feed_query){.progress = {.scan.phase = FEED_CHANNELS, .at = channel}, .max_bytes = 5};
+        query.feed =
+            (struct feed_query){.progress = {.scan.phase = FEED_CHANNELS, .scan_channel = channel}, .max_bytes = 5};
     if (kind == MSG_QUERY_PREVIEW)
         query.preview = (struct msg_delete_request){.channel = channel, .keep = gen_number(rng)};
     return query;
