@@ -44,6 +44,21 @@ static struct bytes stand_in_for(struct withholding *state, struct bytes payload
     return bytes_of_string(number);
 }
 
+/* Returns what the log gets in place of `message`: the fields that decide its result, and its random salt. A field
+ * that is not named here is withheld. */
+static struct message_body withheld_message(struct withholding *state, const struct message_body *message,
+                                            bool keeps_sender)
+{
+    struct message_body kept = {
+        .payload = stand_in_for(state, message->payload), .expire_s = message->expire_s, .edits = message->edits};
+    memcpy(kept.salt, message->salt, sizeof(kept.salt));
+    if (keeps_sender) {
+        kept.from_uid = message->from_uid;
+        kept.client_msg_no = message->client_msg_no;
+    }
+    return kept;
+}
+
 /* Replaces the part's read-only arrays of messages and originals with copies in arena, and returns the copies for
  * changing. A part without originals gets zeroed ones. */
 static void make_part_writable(struct arena *arena, struct command_part *part, struct message_body **ret_messages,
@@ -89,19 +104,17 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
             continue;
 
-        /* Withhold this message's payload and topic. The part's arrays are read-only, so copy them the first time. A
-         * part that is no import gets zeroed originals here, only to carry is_withheld. */
+        /* The part's arrays are read-only, so copy them the first time. A part that is no import gets zeroed originals
+         * here, only to carry is_withheld. */
         if (messages == NULL)
             make_part_writable(state->arena, part, &messages, &originals);
-        originals[m].is_withheld = true;
-        messages[m].payload = stand_in_for(state, messages[m].payload);
-        messages[m].topic = BYTES_NONE;
 
         /* If an import repeats a message that was erased here, the sender and the client_msg_no must stay out of the
          * log too. If the message was only edited here, keep both fields: the import compares them with the stored
          * message to recognize the duplicate. */
-        if (is_skipped && !found.result.edited)
-            messages[m].from_uid = messages[m].client_msg_no = BYTES_NONE;
+        bool keeps_sender = !is_skipped || found.result.edited;
+        messages[m] = withheld_message(state, &messages[m], keeps_sender);
+        originals[m].is_withheld = true;
     }
 }
 

@@ -265,10 +265,52 @@ START_TEST(a_leader_knows_each_blocked_user)
 }
 END_TEST
 
+START_TEST(a_withheld_message_keeps_only_what_decides_its_result)
+{
+    /* A blocked user sends a message in which every field is set. */
+    struct rig rig = {0};
+    struct channel room = channel_of("room");
+    rig_open_memory(&rig);
+    block(&rig, rig_slot(room), "ann");
+    const struct message_body sent = {.payload = bytes_of_string("my password"),
+                                      .from_uid = bytes_of_string("ann"),
+                                      .client_msg_no = bytes_of_string("k1"),
+                                      .topic = bytes_of_string("secrets"),
+                                      .salt = {1, 2, 3},
+                                      .payload_encoding = PAYLOAD_UTF8,
+                                      .header = {1, 1, 1},
+                                      .setting = 7,
+                                      .expire_s = 60,
+                                      .edits = 2,
+                                      .edited_ms = 1234};
+    const struct command_part sent_part = {.channel = room, .messages = &sent, .messages_count = 1};
+    struct blob *encoded = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&sent_part, 1}});
+
+    struct blob *logged = msg_withhold(rig.msg, rig_slot(room), blob_bytes(encoded));
+
+    const struct message_body kept = {.payload = bytes_of_string("0"),
+                                      .from_uid = sent.from_uid,
+                                      .client_msg_no = sent.client_msg_no,
+                                      .salt = {1, 2, 3},
+                                      .expire_s = sent.expire_s,
+                                      .edits = sent.edits};
+    const struct command_original original = {.is_withheld = true};
+    const struct command_part part = {.channel = room, .messages = &kept, .originals = &original, .messages_count = 1};
+    struct blob *expected = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}});
+    ck_assert_ptr_nonnull(logged);
+    ck_assert(bytes_is_equal(blob_bytes(logged), blob_bytes(expected)));
+
+    blob_unref(expected);
+    blob_unref(logged);
+    blob_unref(encoded);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_dedup(void)
 {
     return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, twins_in_one_batch,
                       a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole, found_by_client_msg_no,
                       retries_are_found_with_and_without_ids_in_memory, generations_share_too_little_memory,
-                      a_leader_knows_each_blocked_user);
+                      a_leader_knows_each_blocked_user, a_withheld_message_keeps_only_what_decides_its_result);
 }
