@@ -17,6 +17,10 @@ from tests.lib.client import payload_of
 from tests.lib.search import dump_of
 
 HOUR, DAY = 3600, 86400
+WHOLE_DAYS = 300  # a shorter life lacks the longest chapters, and only reports its figures
+# The least real time of a day. Nodes look for old rows at intervals of the monotonic clock, which does not step.
+# Without this floor, an interval would span more days on a faster machine, and the removal would seem late.
+DAY_SECONDS_MIN = 2
 LIMIT_S = 240  # in real seconds, for what must happen. It may have to wait for the end of a fault, on a busy machine
 MARK = re.compile(rb"(?:text|user|guest|room)~[a-z]+-\d+~")
 

@@ -26,12 +26,10 @@ from . import chapters, test_checks
 from .audit import Auditor
 from .faults import Faults
 from .machines import Site, localized
-from .model import DAY, LIMIT_S, Graves
+from .model import DAY, DAY_SECONDS_MIN, LIMIT_S, WHOLE_DAYS, Graves
 from .tenant import DELETES, STEPS, Tenant
-from .trends import DedupRows
 
 LIBRARY = os.path.join(BUILD, "tools", "year.so")
-WHOLE_DAYS = 300  # a shorter life lacks the longest chapters, and only reports its figures
 AUDIT_DAYS, FAULT_DAYS = 7, 8
 RENEWAL_DAYS = 300  # of the TLS certificates
 # A step of the clocks makes them unconfirmed for a moment, and the disk of the test can really be slow.
@@ -93,7 +91,7 @@ class Life:
         self.folder, self.seed, self.days = folder, seed, days
         self.random = random.Random(seed)
         self.clocks = Clocks(os.environ["PRELOAD_CLOCK"])
-        self.today, self.event = 0, None
+        self.today, self.event, self.day_began_at = 0, None, time.monotonic()
         self.absence_days = 35 if days >= WHOLE_DAYS else 3
         self.graves, self.certificates = Graves(), []
         self.key_files, self.has_all_keys = [], False
@@ -150,7 +148,8 @@ class Life:
         """Steps all clocks by a day. The teams and cron then work in their threads, beside the body of the `with`.
 
         changes_keys: the teams fetch no certificate until the operator has saved the new keys."""
-        self.today, self.event = self.today + 1, event
+        time.sleep(max(0, self.day_began_at + DAY_SECONDS_MIN - time.monotonic()))
+        self.today, self.event, self.day_began_at = self.today + 1, event, time.monotonic()
         self.has_all_keys = not changes_keys
         self.clocks.step(DAY)
         if event:
@@ -282,7 +281,6 @@ class Life:
 
         never = [name for name in MUST_HAPPEN if not self.counts()[name]]
         check(not never, f"never happened: {never}")
-        check(self.auditor.dedup_rows.rounds > DedupRows.ROUNDS_MAX, "the life was too fast to see dedup rows expire")
         grown = self.auditor.trends.grown(self.started_on)
         check(not grown, "; ".join(grown.values()))
 

@@ -4,7 +4,7 @@ import time
 
 from tests.lib import Failure, check, equal
 
-from .model import DAY, Graves, Message, Room
+from .model import DAY, DAY_SECONDS_MIN, WHOLE_DAYS, Graves, Message, Room
 from .trends import LIMITS, DedupRows, Trends
 
 
@@ -77,12 +77,12 @@ def test_dedup_rows_must_expire_however_fast_the_days_are():
         """Each day adds a row, which stays for two days and two real minutes."""
         rows, kept_days = DedupRows(), 2 + 120 // seconds_a_day
         try:
-            for day in range(7, 365, 7):
+            for day in range(7, WHOLE_DAYS, 7):
                 rows.add(day, day * seconds_a_day, [*range(max(1, day - kept_days), day), *lasting_rows])
         except Failure:
             return False
         return True
 
-    for seconds_a_day in 2, 10, 100:
+    for seconds_a_day in DAY_SECONDS_MIN, 10, 100:
         check(is_accepted(seconds_a_day, []), f"rows that expire are reported at {seconds_a_day} s a day")
         check(not is_accepted(seconds_a_day, [0]), f"a row that stays is overlooked at {seconds_a_day} s a day")
