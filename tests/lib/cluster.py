@@ -132,12 +132,12 @@ class Cluster:
 
         wait_until(leads, PATIENCE, f"node {node.id} leads slot {slot}")
 
-    def settle(self, timeout=PATIENCE):
+    def settle(self, timeout=PATIENCE, slots=None):
         """Waits until every slot has its full number of replicas, all normal, with equal digests at equal
-        applied indexes."""
+        applied indexes. slots: only these."""
 
         def settled():
-            wrong = self.unsettled()
+            wrong = self.unsettled(slots)
             check(wrong is None, wrong)
             return self
 
@@ -154,8 +154,8 @@ class Cluster:
         job = wait_job(node, f"/v1/jobs/{job['id']}", timeout)
         check(job["state"] == "done", f"node {node.id} has not written its rows: {job}")
 
-    def unsettled(self):
-        for slot in range(self.slot_count):
+    def unsettled(self, slots=None):
+        for slot in range(self.slot_count) if slots is None else slots:
             states = {node.id: self.slot(node, slot) for node in self.nodes}
             for node_id, state in states.items():
                 if state is None:

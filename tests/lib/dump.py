@@ -6,6 +6,10 @@ import subprocess
 from .daemon import LETHED, Failure
 
 
+class Refused(Failure):
+    """`lethed dump` has reported that it cannot read the directory."""
+
+
 class Dump:
     """node: its id; slots: {slot: summary}; rows: {slot: {kind: [row]}}."""
 
@@ -50,5 +54,6 @@ def dump(node, program=LETHED):
     )
     is_complete = '"fits":' in done.stdout[-100:]  # 1: a digest differs, or an error
     if done.returncode not in (0, 1) or not is_complete:
-        raise Failure(f"lethed dump of node {node.id}: {done.returncode}: {done.stderr.strip()}")
+        kind = Refused if done.returncode == 1 and "lethed dump: " in done.stderr else Failure
+        raise kind(f"lethed dump of node {node.id}: {done.returncode}: {done.stderr.strip()}")
     return parse(node.id, done.stdout.splitlines())

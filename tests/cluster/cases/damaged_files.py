@@ -7,10 +7,10 @@ import os
 import shutil
 import time
 
-from tests.lib import checkers, faults
+from tests.lib import checkers, faults, happens
 from tests.lib.context import expect, wait_until
 from tests.lib.daemon import Failure
-from tests.lib.dump import dump
+from tests.lib.dump import Refused, dump
 from tests.lib.members import ask
 
 TITLE = "flipped bits, cut files and old blocks in any file of one node"
@@ -18,6 +18,8 @@ CI_SECONDS = 0
 SECONDS = 150
 BLOCK = 4096
 ROUND_S = 5
+ASKS_FOR_REPLACEMENT = "a table of the database is damaged: replace this node"
+EXIT_CANNOT_START, EXIT_FATAL = 1, 70
 
 
 def flip_some(random, path, _old):
@@ -66,17 +68,16 @@ def damage(context, node, old):
 def start_damaged(node, title):
     """Returns 'ran' or 'refused'. A node that is still starting may be receiving a copy."""
     node.start()
-    try:
-        node.wait_ready(8)
-    except Failure:
-        if not node.is_running():
-            ended_well(node, title)
-            return "refused"
-    return "ran"
+    happens(lambda: not node.is_running() or node.is_ready(), 8)
+    if node.is_running():
+        return "ran"
+    ended_well(node, title)
+    return "refused"
 
 
 def ended_well(node, title):
-    expect(node.process.returncode > 0, f"{title}: exited with {node.process.returncode}\n{node.log_tail(15)}")
+    code = node.process.returncode
+    expect(code in (EXIT_CANNOT_START, EXIT_FATAL), f"{title}: exited with {code}\n{node.log_tail(15)}")
 
 
 def check_all_replicas(node):
@@ -90,18 +91,36 @@ def check_all_replicas(node):
     wait_until(ended, 90, "the check has ended", pause=0.2)
 
 
-def waits_for_replacement(cluster, node):
-    """A copy does not repair a damaged table, so such a node can keep a replica out of service (docs/decisions.md)."""
-    states = {(cluster.slot(node, slot) or {}).get("replica_state") for slot in range(cluster.slot_count)}
-    has_asked = "a table of the database is damaged: replace this node" in node.log_text(1)
-    return has_asked and "quarantined" in states
+def quarantined_slots(cluster, node):
+    states = {slot: (cluster.slot(node, slot) or {}).get("replica_state") for slot in range(cluster.slot_count)}
+    return {slot for slot, state in states.items() if state == "quarantined"}
 
 
-def read_running_nodes(context, cluster):
-    """Removes the other nodes from cluster.nodes."""
+def settle_beside(cluster, third):
+    """Waits until the running nodes are equal, and removes the others from cluster.nodes.
+
+    One thing may remain. A copy does not repair a damaged table (docs/decisions.md), so a node that has asked for its
+    replacement can keep replicas in quarantine. All other replicas, also its own, must still be normal and equal."""
     cluster.nodes = [node for node in cluster.nodes if node.is_running()]
+    if happens(lambda: cluster.unsettled() is None, 90, pause=0.15):
+        return
+
+    has_asked = third in cluster.nodes and ASKS_FOR_REPLACEMENT in third.log_text(1)
+    given_up = quarantined_slots(cluster, third) if has_asked else set()
+    expect(given_up, f"the replicas are not normal and equal: {cluster.unsettled()}")
+    cluster.settle(slots=set(range(cluster.slot_count)) - given_up)
+
+    third.stop()
+    cluster.nodes.remove(third)
     cluster.settle(90)
-    context.read_all(cluster)
+
+
+def dump_unless_damaged(node):
+    """Returns None if `lethed dump` refuses the files. A crash of the dump is a fault."""
+    try:
+        return dump(node)
+    except Refused:
+        return None
 
 
 def judge(context, cluster, third):
@@ -111,13 +130,8 @@ def judge(context, cluster, third):
         load.stop()
     context.loads.clear()
     everyone = cluster.nodes
-    try:
-        read_running_nodes(context, cluster)
-    except Failure:
-        if not waits_for_replacement(cluster, third):
-            raise
-        third.stop()
-        read_running_nodes(context, cluster)
+    settle_beside(cluster, third)
+    context.read_all(cluster)
 
     is_there = third in cluster.nodes
     cluster.nodes = [node for node in cluster.nodes if node is not third]
@@ -125,16 +139,15 @@ def judge(context, cluster, third):
         third.stop()
     dumps = context.stop_and_dump(cluster)
     cluster.nodes = everyone
-    if is_there:
-        try:
-            dumps.append(dump(third))
-        except Failure:
-            is_there = False
+    third_dump = dump_unless_damaged(third) if is_there else None
+    if third_dump:
+        dumps.append(third_dump)
+
     refused = [r for r in context.history.records if r["op"] == "read" and r["status"] == 500]
     expect(all(r["node"] == third.id for r in refused), f"an undamaged node returned 500: {refused[:1]}")
     context.forgive_read_errors()
     context.refuse(checkers.check(context.history.records, dumps))
-    return len(refused), is_there
+    return len(refused), third_dump is not None
 
 
 def one_round(context, cluster, copies, old):
