@@ -28,8 +28,8 @@ SIM_PROGRAMS := $(addprefix $(BUILD)/sim/,scenario sim-core sim-node sim-foundin
 system-programs: all $(BUILD)/tools/preload.so
 unit-programs: $(UNIT_MODULES:%=$(BUILD)/unit/%) $(BUILD)/sim/scenario
 test-programs: system-programs unit-programs cluster-tools man $(SIM_PROGRAMS)
-# Only the benchmarks run these. They are built so that a change cannot break them unnoticed.
-test-programs: $(BUILD)/bin/peer-bench $(BUILD)/bin/bench-raft
+# No test of CI runs these. They are built so that a change cannot break them unnoticed.
+test-programs: $(BUILD)/bin/peer-bench $(BUILD)/bin/bench-raft $(BUILD)/fuzz/seed
 sanitized-programs: unit-programs fuzz-programs fuzz-api-programs $(SIM_PROGRAMS)
 threaded-programs: $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
 
