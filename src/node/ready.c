@@ -212,8 +212,8 @@ static uint32_t fill_from_tail(struct group *group, raft_index from, raft_index 
     return count;
 }
 
-/* Passes the packet to the network, in the given lane. If the packet is dropped, tells the core, which then probes the
- * peer again. */
+/* Passes the packet to the network, with the given priority. If the packet is dropped, tells the core, which then
+ * probes the peer again. */
 static void transmit(struct group *group, const struct raft_packet *packet, enum node_lane lane)
 {
     struct node *node = group->node;

@@ -20,7 +20,7 @@ struct node_background_task;
 struct call_request;
 struct call_response;
 
-/* Packets travel in two lanes, so that heartbeats and votes (URGENT) do not queue behind entries (BULK). */
+/* Packets have two priorities, so that heartbeats and votes (URGENT) do not queue behind entries (BULK). */
 enum node_lane { NODE_LANE_URGENT, NODE_LANE_BULK };
 
 struct node_link_stats {

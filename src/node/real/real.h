@@ -60,8 +60,8 @@ struct real_disk {
     void *arg;                     /* borrowed */
 };
 
-/* Starts the disk thread. disk_batches: the value of the option of that name. on_part is called after each finished part
- * of a batch, to wake the loop. */
+/* Starts the disk thread. disk_batches: the value of the option of that name. on_part is called after each finished
+ * part of a batch, to wake the loop. */
 MUST_USE enum err real_disk_start(struct real_disk *disk, const char *disk_batches, void (*on_part)(void *arg),
                                   void *arg);
 /* Passes the batch to the disk thread, or keeps it for real_disk_run_on_loop if that is faster. Thread: loop */
