@@ -214,10 +214,10 @@ static uint32_t fill_from_tail(struct group *group, raft_index from, raft_index 
 
 /* Passes the packet to the network, with the given priority. If the packet is dropped, tells the core, which then
  * probes the peer again. */
-static void transmit(struct group *group, const struct raft_packet *packet, enum node_lane lane)
+static void transmit(struct group *group, const struct raft_packet *packet, enum node_priority priority)
 {
     struct node *node = group->node;
-    if (node->world.send(node->world.arg, packet->to, lane, packet))
+    if (node->world.send(node->world.arg, packet->to, priority, packet))
         return;
     STAT_ADD(node, packets_dropped_total, 1);
     raft_unreachable(group->raft, packet->to);
@@ -250,7 +250,7 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
     filled.last = packet->first + count - 1;
     raft_filled(group->raft, packet->to, filled.last, count, (uint32_t)bytes);
     if (count > 0 && !node->is_failed) {
-        transmit(group, &filled, NODE_LANE_BULK);
+        transmit(group, &filled, NODE_PRIORITY_BULK);
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
 
@@ -276,7 +276,7 @@ void ready_send(struct group *group, const struct raft_packet *packet)
     }
 
     bool is_bulk = packet->kind == RAFT_APPEND || packet->kind == RAFT_INSTALL;
-    transmit(group, packet, is_bulk ? NODE_LANE_BULK : NODE_LANE_URGENT);
+    transmit(group, packet, is_bulk ? NODE_PRIORITY_BULK : NODE_PRIORITY_URGENT);
 }
 
 /* Sends the packets of an update. A packet that depends on a write is held until that write is durable. */

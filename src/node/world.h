@@ -21,7 +21,7 @@ struct call_request;
 struct call_response;
 
 /* Packets have two priorities, so that heartbeats and votes (URGENT) do not queue behind entries (BULK). */
-enum node_lane { NODE_LANE_URGENT, NODE_LANE_BULK };
+enum node_priority { NODE_PRIORITY_URGENT, NODE_PRIORITY_BULK };
 
 struct node_link_stats {
     uint64_t sent_bytes, received_bytes, garbage, queued_bytes;
@@ -45,7 +45,7 @@ struct node_world {
 
     /* Sends packet, which is borrowed for the call. False: there is no link, or its buffer is full.
      * Thread: loop */
-    bool (*send)(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet);
+    bool (*send)(void *arg, node_id to, enum node_priority priority, const struct raft_packet *packet);
     /* Writes the packets that were sent in this turn to the connections. Thread: loop */
     void (*flush)(void *arg);
 

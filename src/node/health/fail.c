@@ -7,9 +7,9 @@
 
 /* The four mute_* functions replace the send functions of a failed node. They send nothing, and report that the send
  * has failed. */
-static bool mute_send(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet)
+static bool mute_send(void *arg, node_id to, enum node_priority priority, const struct raft_packet *packet)
 {
-    (void)arg, (void)to, (void)lane, (void)packet;
+    (void)arg, (void)to, (void)priority, (void)packet;
     return false;
 }
 

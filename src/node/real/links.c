@@ -203,11 +203,11 @@ bool links_probe(void *arg, uint64_t number, const char *address)
 
 /* ---- from the node to src/net (real->net is NULL without other nodes) ------------------------ */
 
-bool links_send(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet)
+bool links_send(void *arg, node_id to, enum node_priority priority, const struct raft_packet *packet)
 {
     struct real *real = arg;
     return real->net != NULL &&
-           net_send_packet(real->net, to, lane == NODE_LANE_URGENT ? NET_URGENT : NET_BULK, packet);
+           net_send_packet(real->net, to, priority == NODE_PRIORITY_URGENT ? NET_URGENT : NET_BULK, packet);
 }
 
 /* The usual size of an encoded request or response, apart from its body. Reserving it saves moving a large body when

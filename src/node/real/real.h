@@ -22,7 +22,7 @@ MUST_USE enum err links_start(struct real *real, const struct node_options *opti
 
 /* Each of the following functions implements the member of struct node_world with a similar name. arg is the struct
  * real. */
-bool links_send(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet);
+bool links_send(void *arg, node_id to, enum node_priority priority, const struct raft_packet *packet);
 bool links_send_request(void *arg, node_id to, const struct call_request *request);
 bool links_send_response(void *arg, node_id to, const struct call_response *response);
 bool links_send_frame(void *arg, node_id to, uint8_t kind, struct bytes body);

@@ -258,9 +258,9 @@ static struct parcel *new_parcel(struct machine *machine, node_id to, int kind)
     return parcel;
 }
 
-static bool face_send(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet)
+static bool face_send(void *arg, node_id to, enum node_priority priority, const struct raft_packet *packet)
 {
-    (void)lane;
+    (void)priority;
     struct machine *machine = arg;
     struct world *world = machine->world;
     assert(packet->from == machine->id && packet->to == to);
