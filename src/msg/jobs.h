@@ -53,17 +53,23 @@ struct msg_awaited {
  * in (query->floor, query->max_index]. It may read all delete records in that range. Errors: those of the store */
 MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret);
 
+struct map;
 struct msg_kept_query {
     uint32_t slot;
-    uint64_t floor, max_index;        /* the search is for a last change in (floor, max_index] */
-    uint64_t polled_index;            /* the poll says nothing about jobs that have changed after this log index */
-    struct msg_period awaited_period; /* all jobs that some slot awaits began in this period */
+    uint64_t floor, max_index;     /* the search is for a last change in (floor, max_index] */
+    uint64_t polled_index;         /* the poll says nothing about jobs that have changed after this log index */
+    const struct map *awaited_ids; /* has the job_id_hash of each job that some slot awaits; NULL: none */
 };
 /* Finds the first ended job that this slot must keep for the sake of other slots. The certificate of a job needs the
  * job's row in every slot. So the leader polls all slots for the jobs whose certificates a client may still await
  * (node/upkeep/job_poll.c), and passes the result in `query`. Sets *ret to the log index of the job's last change, or
  * to 0 if no job must be kept. Errors: those of the store */
 MUST_USE enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, uint64_t *ret);
+
+/* Sets *ret to the highest began_ms of the ended jobs whose last change is in (floor, max_index], or to 0.
+ * Errors: those of the store */
+MUST_USE enum err msg_find_latest_job_start(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index,
+                                            uint64_t *ret);
 
 /* Reports whether all nodes have applied a delete, and whether and when they have purged it from their files. log_index
  * (at least 1) is the entry of the delete, or the entry that ended a delete job. `scope` says whether it was an

@@ -123,9 +123,7 @@ enum msg_jobs_list {
     MSG_JOBS_PARTIAL,   /* jobs that some slot may lack; only slot 0 has them */
     MSG_JOBS_OPEN,      /* the last two, and done jobs that are not purged everywhere or not confirmed */
     MSG_JOBS_HELD,      /* jobs that a legal hold has stopped in this slot */
-    /* Of the jobs that run, or whose end has no proof or a recent one: the latest and the earliest by began_ms, which
-     * can be the same job. This list is always one page. */
-    MSG_JOBS_AWAITED,
+    MSG_JOBS_AWAITED,   /* running jobs, and those whose end has no proof or a recent one */
     MSG_JOBS_LAST = MSG_JOBS_AWAITED
 };
 

@@ -222,15 +222,29 @@ static uint64_t count_records(const struct machine *machine, slot_id slot)
     return msg_get_slot_state(machine->msg, slot, &state, NULL) == OK ? state.delete_log_count : UINT64_MAX;
 }
 
+bool collect_job_ids(const struct machine *machine, struct msg_jobs_query query, struct map *ids)
+{
+    struct msg_delete_jobs page = {.more = true, .last = {UINT64_MAX, UINT64_MAX}};
+    struct arena arena;
+    enum err err = OK;
+    arena_init(&arena);
+    while (err == OK && page.more) {
+        query.below = page.last;
+        err = msg_list_delete_jobs(machine->msg, &query, &arena, &page, NULL);
+        for (uint32_t i = 0; err == OK && i < page.count; i++)
+            map_put_u64(ids, job_id_hash(page.items[i].job), ids);
+    }
+    arena_done(&arena);
+    return err == OK;
+}
+
 static uint64_t count_jobs(const struct machine *machine, slot_id slot, uint8_t list)
 {
-    const struct msg_jobs_query query = {.slot = slot, .list = list, .below = {UINT64_MAX, UINT64_MAX}};
-    struct msg_delete_jobs jobs;
-    struct arena arena;
-    arena_init(&arena);
-    enum err err = msg_list_delete_jobs(machine->msg, &query, &arena, &jobs, NULL);
-    arena_done(&arena);
-    return err == OK && !jobs.more ? jobs.count : UINT64_MAX;
+    struct map *ids = map_new();
+    bool is_read = collect_job_ids(machine, (struct msg_jobs_query){.slot = slot, .list = list}, ids);
+    uint64_t count = is_read ? map_count(ids) : UINT64_MAX;
+    map_free(ids, NULL);
+    return count;
 }
 
 uint64_t count_held_jobs(const struct machine *machine, slot_id slot)

@@ -2,6 +2,8 @@
 #ifndef SIM_NODE_EXPECT_H
 #define SIM_NODE_EXPECT_H
 
+#include "base/map.h"
+#include "msg/jobs.h"
 #include "node_sim.h"
 
 enum { CONVERGE_TICKS = 900 }; /* for commands that end all faults */
@@ -28,5 +30,8 @@ enum step verb_audit(struct world *world, const struct words *words);
 enum step wait_all_equal(struct world *world, uint64_t within_ticks);
 /* Ends all faults, restarts stopped nodes, and expects all nodes to answer and become equal. */
 enum step world_converge(struct world *world, uint64_t within_ticks);
+
+/* Adds the job_id_hash of each job on all pages of the query to `ids`. Returns false if a read fails. */
+bool collect_job_ids(const struct machine *machine, struct msg_jobs_query query, struct map *ids);
 
 #endif

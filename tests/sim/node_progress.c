@@ -16,9 +16,6 @@
 
 enum {
     DONE_MS = 300000,
-    /* The time after which a node reports old delete records as overdue. They can rightly stay longer than DONE_MS,
-     * because a node pauses for up to half an hour after a slow poll of the jobs (job_poll.c). */
-    OLD_RECORDS_MS = 3600000,
     LOOK_MS = 500,
     /* Four files beyond twice the entries, the one that is written, and one for reuse. */
     SPARE_LOG_BYTES = 6 * MEMLOG_MOST_BYTES
@@ -84,13 +81,17 @@ static bool has_late_disk(struct machine *machine, struct why *why)
     return false;
 }
 
-/* Finds the first job or erasure up to max_index that has no proof, or one that is less than keep_ms from now. */
+/* The times that are less than keep_ms from now. */
+static struct msg_period recent_period(struct machine *machine, uint64_t keep_ms)
+{
+    return (struct msg_period){node_ago_ms(machine->node, keep_ms) + 1, node_time_ms(machine->node) + keep_ms};
+}
+
+/* Finds the first job or erasure up to max_index that has no proof, or one in recent_period. */
 static struct msg_awaited find_awaited(struct machine *machine, slot_id slot, uint64_t max_index, uint64_t keep_ms)
 {
     const struct msg_awaited_query query = {
-        .slot = slot,
-        .max_index = max_index,
-        .recent = {node_ago_ms(machine->node, keep_ms) + 1, node_time_ms(machine->node) + keep_ms}};
+        .slot = slot, .max_index = max_index, .recent = recent_period(machine, keep_ms)};
     struct msg_awaited found;
     return msg_find_awaited(machine->msg, &query, &found) == OK ? found : (struct msg_awaited){0};
 }
@@ -129,35 +130,43 @@ static bool has_late_report(struct machine *machine, struct why *why)
     return false;
 }
 
-/* Whether a slot rightly keeps the others from removing jobs: it cannot answer, or it awaits a job for longer than this
- * check waits. */
-static bool keeps_jobs_of_others(struct world *world, slot_id slot)
+/* Whether a slot that has a majority awaits a job for longer than this check waits. */
+static bool awaits_for_long(struct machine *leader, slot_id slot)
 {
-    node_id leader = world_leader(world, slot);
-    if (world_is_stuck(world, slot))
-        return true;
-    if (leader == 0)
-        return false;
-
-    struct machine *machine = &world->machines[leader];
-    bool cannot_get_proof = find_awaited(machine, slot, UINT64_MAX, 0).index != 0 && awaits_lost_node(world, slot);
+    struct world *world = leader->world;
+    bool cannot_get_proof = find_awaited(leader, slot, UINT64_MAX, 0).index != 0 && awaits_lost_node(world, slot);
     bool has_recent_proof = world->options.node.delete_log_retention_ms > NODE_PROVEN_KEEP_MS &&
-                            find_awaited(machine, slot, UINT64_MAX, NODE_PROVEN_KEEP_MS).is_proven;
+                            find_awaited(leader, slot, UINT64_MAX, NODE_PROVEN_KEEP_MS).is_proven;
     return cannot_get_proof || has_recent_proof;
 }
 
-/* Whether an ended job in (floor, max_index] stays for another slot. The records after it then stay too. */
+/* Whether an ended job in (floor, max_index] rightly stays: another slot awaits this very job, or cannot answer. The
+ * records after the job then stay too. */
 static bool keeps_job_for_others(struct machine *machine, slot_id slot, uint64_t floor, uint64_t max_index)
 {
-    const struct msg_kept_query any_job = {.slot = slot, .floor = floor, .max_index = max_index, .polled_index = 0};
-    uint64_t job;
-    if (msg_find_kept_job(machine->msg, &any_job, &job) != OK || job == 0)
-        return false;
+    struct world *world = machine->world;
+    struct map *awaited = map_new();
+    bool have_all_answered = true;
+    for (slot_id other = 0; other < world->slots; other++) {
+        struct machine *leader = &world->machines[world_leader(world, other)];
+        if (world_is_stuck(world, other)) {
+            have_all_answered = false;
+        } else if (other != slot && world_leader(world, other) != 0 && awaits_for_long(leader, other)) {
+            const struct msg_jobs_query query = {
+                .slot = other, .list = MSG_JOBS_AWAITED, .recent = recent_period(leader, NODE_PROVEN_KEEP_MS)};
+            (void)collect_job_ids(leader, query, awaited); /* a failed read excuses nothing */
+        }
+    }
 
-    for (slot_id other = 0; other < machine->world->slots; other++)
-        if (other != slot && keeps_jobs_of_others(machine->world, other))
-            return true;
-    return false;
+    const struct msg_kept_query query = {.slot = slot,
+                                         .floor = floor,
+                                         .max_index = max_index,
+                                         .polled_index = have_all_answered ? UINT64_MAX : 0,
+                                         .awaited_ids = awaited};
+    uint64_t job;
+    bool is_kept = msg_find_kept_job(machine->msg, &query, &job) == OK && job != 0;
+    map_free(awaited, NULL);
+    return is_kept;
 }
 
 static bool has_old_delete_record(struct machine *machine, const struct node_slot *view)
@@ -286,7 +295,7 @@ static bool has_late_work(struct world *world, struct why *why)
         if (has_late_node(&world->machines[id], why))
             return true;
     }
-    return false;
+    return keeps_old_delete_records(world, why);
 }
 
 /* A simulated link can lose a call without breaking, and a check would wait for its reply for hours. */
@@ -299,28 +308,15 @@ static void break_links_of_jobs(struct world *world)
         world_report_gone(world, id);
 }
 
-/* Runs the world until is_late returns false. Fails if that takes longer than limit_ms. */
-static enum step wait_while(struct world *world, bool (*is_late)(struct world *, struct why *), uint64_t limit_ms)
+enum step wait_done(struct world *world)
 {
     struct why why = {0};
-    for (uint64_t waited_ms = 0; is_late(world, &why); waited_ms += LOOK_MS) {
-        if (waited_ms >= limit_ms)
+    break_links_of_jobs(world);
+    for (uint64_t waited_ms = 0; has_late_work(world, &why); waited_ms += LOOK_MS) {
+        if (waited_ms >= DONE_MS)
             return step_fail(world, "%s", why.text);
         if (!world_run(world, LOOK_MS) || !world_restart_all(world))
             return STEP_FAILED;
     }
     return STEP_OK;
-}
-
-enum step wait_done(struct world *world)
-{
-    break_links_of_jobs(world);
-    enum step step = wait_while(world, has_late_work, DONE_MS);
-    if (step == STEP_OK)
-        step = wait_while(world, keeps_old_delete_records, OLD_RECORDS_MS);
-
-    /* The removal of records makes more work due, such as dropping the names of senders. */
-    if (step == STEP_OK)
-        step = wait_while(world, has_late_work, DONE_MS);
-    return step;
 }

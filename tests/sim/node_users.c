@@ -54,7 +54,7 @@ static uint64_t newest_ms(const struct world *world)
     return ret;
 }
 
-enum step verb_erase_user(struct world *world, const struct words *words)
+static enum step begin_job(struct world *world, const struct words *words)
 {
     char id[32];
     (void)snprintf(id, sizeof(id), "delete-%u", world->sim->clients->count);
@@ -77,6 +77,14 @@ enum step verb_erase_user(struct world *world, const struct words *words)
                          ? 0
                          : MAX(newest_ms(world), words_number(words, "age", 0) + 1) - words_number(words, "age", 0)};
     return command_check(&command, NULL) == OK ? in_all_slots(world, words, &command.delete_job) : STEP_UNKNOWN;
+}
+
+enum step verb_erase_user(struct world *world, const struct words *words)
+{
+    enum step step = STEP_OK;
+    for (uint64_t i = 0; step == STEP_OK && i < words_number(words, "count", 1); i++)
+        step = begin_job(world, words);
+    return step;
 }
 
 enum step verb_unblock(struct world *world, const struct words *words)

@@ -6,6 +6,7 @@
  * A job is *settled* when it is purged on all nodes, and confirmed by all consumers that can have its messages. */
 #include <stdlib.h>
 
+#include "base/map.h"
 #include "msg/apply/jobs.h"
 #include "msg/jobs.h"
 #include "store/proofs.h"
@@ -323,6 +324,9 @@ static bool belongs_to_list(struct job_page_search *listing, const struct row_de
     case MSG_JOBS_OPEN:
         /* A job is open while it runs, may not have reached all slots (is_partial), or waits to be settled. */
         return is_running || row->is_partial || (is_finished && !is_settled);
+    case MSG_JOBS_AWAITED:
+        /* The end counts, not the last change. A purged job changes again, for example when its user is unblocked. */
+        return is_running || !item.is_purged_everywhere;
     default: /* for the other lists, the search finds only jobs that belong to them */
         return true;
     }
@@ -481,34 +485,8 @@ static enum err list_outstanding(struct job_page_search *listing)
     return err;
 }
 
-/* Adds one job to the answer: the newest candidate that is still running or is not yet purged on all nodes. With
- * `backwards`, adds the oldest such candidate instead. listing->candidates must be sorted newest first. */
-static enum err add_first_unpurged(struct job_page_search *listing, bool backwards)
-{
-    uint32_t count = listing->candidates_count;
-    for (uint32_t i = 0; i < count; i++) {
-        const struct page_candidate *candidate = &listing->candidates[backwards ? count - 1 - i : i];
-        struct row_delete_job row;
-        enum err err = jobs_read_one(listing->lookup, candidate->log_index, &row, /* why */ NULL);
-        if (err != OK)
-            return err == ERR_NOT_FOUND ? ERR_CORRUPT : err; /* a job that is in an index must have a row */
-
-        /* Compare ended_index, not changed_index. The row of a purged job can change again, for example when its user
-         * is unblocked, and the job must still count as purged. */
-        uint64_t purged = proven_purged(listing->proven, purge_scope_of(row.erases));
-        if (row.state == DELETE_JOB_RUNNING || row.ended_index > purged) {
-            add_item(listing, describe_job(listing, &row));
-            break;
-        }
-    }
-    return OK;
-}
-
-/* Answers MSG_JOBS_AWAITED with the newest and the oldest awaited job (the same job twice if there is only one).
- *
- * A job is awaited while a client may still want its result: the job runs, or its purge is not proven yet, or was
- * proven only recently. Such a job must not be removed. Two jobs are enough as an answer, because the caller
- * (job_poll.c) keeps every job that began between them. */
+/* Fills one page of MSG_JOBS_AWAITED. A job is *awaited* while a client may still want its result: the job runs, or its
+ * purge is not proven yet, or was proven only recently. */
 static enum err list_awaited(struct job_page_search *listing)
 {
     struct job_lookup lookup = listing->lookup;
@@ -519,18 +497,7 @@ static enum err list_awaited(struct job_page_search *listing)
     const struct msg_awaited_query whole_log = {
         .slot = lookup.slot, .floor = 0, .max_index = UINT64_MAX, .recent = listing->query->recent};
     enum err err = ignore_recent_proofs(lookup.store, lookup.snapshot, &whole_log, &listing->proven);
-    if (err == OK)
-        err = find_candidates(listing);
-    if (listing->candidates_count > 0)
-        qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), compare_highest_first);
-
-    /* The candidates are now sorted newest first. Take one job from each end. */
-    if (err == OK)
-        err = add_first_unpurged(listing, /* backwards */ false);
-    if (err == OK)
-        err = add_first_unpurged(listing, /* backwards */ true);
-    free(listing->candidates);
-    return err;
+    return err == OK ? list_outstanding(listing) : err;
 }
 
 static enum err list_jobs(struct job_page_search *listing)
@@ -743,9 +710,8 @@ static bool stop_at_kept(void *arg, const struct job_entry *entry)
     if (entry->number > query->max_index)
         return false;
 
-    /* The leader has polled all slots for the jobs that they need. Keep a job if it has changed too late for that poll,
-     * or if it began in the period that the slots have reported. */
-    if (entry->number > query->polled_index || msg_period_has(query->awaited_period, entry->began_ms))
+    bool is_awaited = query->awaited_ids != NULL && map_find_u64(query->awaited_ids, entry->id_hash) != NULL;
+    if (entry->number > query->polled_index || is_awaited)
         search->found_index = entry->number;
     return search->found_index == 0;
 }
@@ -756,6 +722,29 @@ enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, 
     enum err err = store_visit_jobs(msg->store, /* snapshot */ NULL, query->slot, jobs_changed_after(query->floor),
                                     stop_at_kept, &search);
     *ret = search.found_index;
+    return err;
+}
+
+/* The search of msg_find_latest_job_start. */
+struct latest_start {
+    uint64_t max_index, began_ms;
+};
+
+static bool note_latest_start(void *arg, const struct job_entry *entry)
+{
+    struct latest_start *search = arg;
+    if (entry->number > search->max_index)
+        return false;
+    search->began_ms = MAX(search->began_ms, entry->began_ms);
+    return true;
+}
+
+enum err msg_find_latest_job_start(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t *ret)
+{
+    struct latest_start search = {.max_index = max_index};
+    enum err err =
+        store_visit_jobs(msg->store, /* snapshot */ NULL, slot, jobs_changed_after(floor), note_latest_start, &search);
+    *ret = search.began_ms;
     return err;
 }
 

@@ -356,7 +356,7 @@ static enum err keep_for_other_slots(struct group *group, const struct bounds *b
     err = msg_find_old_jobs(group->node->msg, group->slot, current_floor, bounds->applied_here,
                             bounds->retention_cutoff_ms, node_time_ms(group->node), &last_old);
     if (err == OK)
-        job_poll_request(group, MAX(planned_floor, last_old));
+        err = job_poll_request(group, current_floor, MAX(planned_floor, last_old));
     return err;
 }
 

@@ -4,9 +4,9 @@
  * awaits a job until the purge in that slot is proven, and a client has had time to fetch the certificate.
  *
  * A *poll* asks all slots, one after the other, with linearizable reads. One poll serves all slots that this node
- * leads, and runs only if one of them has an old job. A job has the same start time (began_ms) in all slots. Each slot
- * answers with the earliest and the latest job that it awaits. The result is one period that includes all these start
- * times. So no slot awaits a job that began outside this period.
+ * leads, and runs only if one of them has an old job. Each slot lists the jobs that it awaits, and the result is the
+ * set of them all. A slot awaits every job of the last days, so the poll asks only for those that began no later than
+ * the old jobs. A job has the same start time (began_ms) in all slots.
  *
  * The result says nothing about jobs that begin after a slot has answered. So a poll covers only the jobs that were
  * already old when the poll began. For these jobs, the result never expires.
@@ -16,41 +16,45 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/map.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
 #include "node/upkeep/state.h"
 
 enum {
-    CALL_MS = 5000,        /* the time limit of one read */
-    PAUSE_FACTOR = 20,     /* the pause after a poll is this many times as long as its successful reads */
-    PAUSE_MAX_MS = 1800000 /* but no longer than this */
+    CALL_MS = 5000,             /* the time limit of one read */
+    PAUSE_FACTOR = 20,          /* the pause after a poll is this many times as long as its successful reads */
+    COUNTED_READ_MAX_MS = 1000, /* a longer read has stalled, which is no sign of load */
+    PAUSE_MAX_MS = 1800000
 };
-
-static const struct msg_period NO_JOBS = {.first_ms = UINT64_MAX, .last_ms = 0};
 
 /* Which jobs of one slot each poll covers: the ended jobs whose last change is at or before the given log index. */
 struct polled_jobs {
     raft_index for_next_poll;
     raft_index in_running_poll;
-    raft_index in_last_poll; /* the last complete one */
+    raft_index in_last_poll;  /* the last complete one */
+    uint64_t latest_start_ms; /* no job up to for_next_poll began later */
 };
 
 struct job_poll {
     struct node *node;
     struct polled_jobs *slots; /* owned */
-    struct msg_period awaited; /* the result of the last complete poll */
+    struct map *awaited;       /* owned; the result of the last complete poll, as in msg_kept_query */
     bool is_wanted;            /* a slot needs another poll */
     uint64_t pause_until_ms;
 
     /* The running poll. */
     bool is_running;
-    slot_id asked_slot;               /* the first slot that has not answered */
-    struct owed answer_wait;          /* since when that slot has been asked */
-    struct msg_period awaited_so_far; /* includes the answers so far */
-    uint64_t spent_ms;                /* how long they have taken */
+    slot_id asked_slot;                 /* the first slot that has not answered */
+    struct owed answer_wait;            /* since when that slot has been asked */
+    struct msg_job_sort_key first_page; /* where the list of each slot begins */
+    struct msg_job_sort_key next_page;  /* where that of asked_slot continues */
+    struct map *awaited_so_far;         /* owned; includes the answers so far */
+    uint64_t spent_ms;                  /* how long they have taken */
 
-    /* The read of asked_slot: first a call, then background work, which owns awaited_so_far and is_answered. */
-    bool is_reading, is_answered;
+    /* The read of one page: a call, then a background task, which owns next_page, awaited_so_far and both results. */
+    bool is_reading;
+    bool is_answered, has_more;
     uint64_t asked_ms;
     struct msg_query query;
     struct node_call call;
@@ -65,13 +69,17 @@ static void begin_poll(struct job_poll *poll)
     /* Each slot has asked about its old jobs up to the log index for_next_poll (job_poll_request). Freeze that index
      * for this poll. The slot may raise it meanwhile, but the answers collected by then may not include the added
      * jobs. */
-    for (slot_id slot = 0; slot < poll->node->groups_count; slot++)
+    uint64_t latest_start_ms = 0;
+    for (slot_id slot = 0; slot < poll->node->groups_count; slot++) {
         poll->slots[slot].in_running_poll = poll->slots[slot].for_next_poll;
+        latest_start_ms = MAX(latest_start_ms, poll->slots[slot].latest_start_ms);
+    }
 
     poll->is_wanted = false;
     poll->is_running = true;
     poll->asked_slot = 0;
-    poll->awaited_so_far = NO_JOBS;
+    poll->first_page = poll->next_page = (struct msg_job_sort_key){latest_start_ms, UINT64_MAX};
+    poll->awaited_so_far = map_new();
     poll->spent_ms = 0;
 }
 
@@ -89,15 +97,16 @@ static void end_poll(struct job_poll *poll)
         jobs->in_last_poll = jobs->in_running_poll;
     }
 
+    map_free(poll->awaited, NULL);
     poll->awaited = poll->awaited_so_far;
+    poll->awaited_so_far = NULL;
     poll->is_running = false;
 
     /* Pause in proportion to the time that the reads took, so that polls cause little load. */
     poll->pause_until_ms = node->now_ms + MIN(poll->spent_ms * PAUSE_FACTOR, (uint64_t)PAUSE_MAX_MS);
 }
 
-/* Reads which jobs poll->asked_slot awaits, and widens the period poll->awaited_so_far to include the times at which
- * they began. Thread: background */
+/* Adds one page of the jobs that poll->asked_slot awaits to poll->awaited_so_far. Thread: background */
 static void read_awaited_jobs(struct node_background_task *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
@@ -105,11 +114,14 @@ static void read_awaited_jobs(struct node_background_task *background)
     struct arena arena;
     arena_init(&arena);
 
-    poll->is_answered =
-        node_answer(poll->node, &poll->call, /* query index */ 0, &arena, &answer, /* why */ NULL) == OK;
-    for (uint32_t i = 0; poll->is_answered && i < answer.delete_jobs.count; i++) {
-        poll->awaited_so_far.first_ms = MIN(poll->awaited_so_far.first_ms, answer.delete_jobs.items[i].began_ms);
-        poll->awaited_so_far.last_ms = MAX(poll->awaited_so_far.last_ms, answer.delete_jobs.items[i].began_ms);
+    const struct msg_delete_jobs *page = &answer.delete_jobs;
+    enum err err = node_answer(poll->node, &poll->call, /* query index */ 0, &arena, &answer, /* why */ NULL);
+    poll->has_more = err == OK && page->more;
+    poll->is_answered = err == OK && (!poll->has_more || msg_job_sort_key_is_below(page->last, poll->next_page));
+    if (poll->is_answered) {
+        for (uint32_t i = 0; i < page->count; i++)
+            map_put_u64(poll->awaited_so_far, job_id_hash(page->items[i].job), /* any value but NULL */ poll);
+        poll->next_page = poll->has_more ? page->last : poll->first_page;
     }
     arena_done(&arena);
 }
@@ -122,8 +134,8 @@ static void release_read(struct node_background_task *background)
     poll->is_reading = false;
 }
 
-/* Called on the node's event loop after read_awaited_jobs has processed the reply of poll->asked_slot. Asks the next
- * slot, or ends the poll after the last one. If the read has failed, job_poll_each_second asks the same slot again. */
+/* Called on the loop after read_awaited_jobs. Asks for the next page or the next slot, or ends the poll. If the read has
+ * failed, job_poll_each_second repeats it. */
 static void read_done(struct node_background_task *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
@@ -132,8 +144,9 @@ static void read_done(struct node_background_task *background)
         return;
 
     poll->answer_wait.blocked_by = NULL; /* the metrics stop showing a delay for this slot */
-    poll->spent_ms += poll->node->now_ms - poll->asked_ms;
-    poll->asked_slot++;
+    poll->spent_ms += MIN(poll->node->now_ms - poll->asked_ms, (uint64_t)COUNTED_READ_MAX_MS);
+    if (!poll->has_more)
+        poll->asked_slot++;
     if (poll->asked_slot == poll->node->groups_count)
         end_poll(poll);
     else
@@ -160,10 +173,9 @@ static void ask_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
 
-    /* The query returns the jobs whose sort key is less than `below`. The highest key excludes no job. */
-    poll->query = (struct msg_query){
-        .kind = MSG_QUERY_DELETE_JOBS,
-        .jobs = {.slot = poll->asked_slot, .list = MSG_JOBS_AWAITED, .below = {UINT64_MAX, UINT64_MAX}}};
+    poll->query =
+        (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
+                           .jobs = {.slot = poll->asked_slot, .list = MSG_JOBS_AWAITED, .below = poll->next_page}};
     poll->call =
         (struct node_call){.kind = NODE_CALL_READ,
                            .slot = poll->asked_slot,
@@ -201,11 +213,19 @@ void job_poll_each_second(struct node *node)
         ask_slot(poll);
 }
 
-void job_poll_request(const struct group *group, raft_index last_old)
+enum err job_poll_request(const struct group *group, raft_index floor, raft_index last_old)
 {
     struct job_poll *poll = group->node->upkeep->job_poll;
-    poll->slots[group->slot].for_next_poll = last_old;
+    struct polled_jobs *jobs = &poll->slots[group->slot];
+    uint64_t latest_start_ms;
+    enum err err = msg_find_latest_job_start(group->node->msg, group->slot, floor, last_old, &latest_start_ms);
+    if (err != OK)
+        return err;
+
+    jobs->for_next_poll = last_old;
+    jobs->latest_start_ms = latest_start_ms;
     poll->is_wanted = true;
+    return OK;
 }
 
 enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_index max_index, raft_index *ret)
@@ -215,7 +235,7 @@ enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_in
                                          .floor = floor,
                                          .max_index = max_index,
                                          .polled_index = poll->slots[group->slot].in_last_poll,
-                                         .awaited_period = poll->awaited};
+                                         .awaited_ids = poll->awaited};
     return msg_find_kept_job(group->node->msg, &query, ret);
 }
 
@@ -236,6 +256,8 @@ struct job_poll *job_poll_new(uint32_t slots)
 void job_poll_free(struct job_poll *poll)
 {
     assert(!poll->is_reading);
+    map_free(poll->awaited, NULL);
+    map_free(poll->awaited_so_far, NULL);
     free(poll->slots);
     free(poll);
 }

@@ -91,8 +91,9 @@ struct job_poll *job_poll_new(uint32_t slots);
 void job_poll_free(struct job_poll *poll); /* no call and no background work may be open */
 void job_poll_each_second(struct node *node);
 void job_poll_offer(const struct node *node, struct node_metrics *ret);
-/* Requests a poll that covers the slot's ended jobs up to the log index last_old. They must all be old. */
-void job_poll_request(const struct group *group, raft_index last_old);
+/* Requests a poll that covers the slot's ended jobs in (floor, last_old]. They must all be old, and none may be left at or
+ * below `floor`. Errors: those of the store */
+MUST_USE enum err job_poll_request(const struct group *group, raft_index floor, raft_index last_old);
 /* Finds the first ended job in (floor, max_index] that some slot may await, as far as the last poll shows. Sets *ret to
  * the log index of its last change, or to 0. Errors: those of the store */
 MUST_USE enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_index max_index,
