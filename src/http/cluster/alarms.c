@@ -117,7 +117,6 @@ static void reply_cleared(struct request *req)
     reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"cleared", json_true()}));
 }
 
-/* Runs when the node that owns the alarm has answered the request to clear it. */
 static void on_owner_cleared(struct request *req)
 {
     if (reply_calls_error(req))

@@ -3,8 +3,7 @@
  *
  * Before it sends a slot, the node waits until its store has all acknowledged writes of that slot. Otherwise the backup
  * could contain messages whose delete was already acknowledged. Only one slot is open at a time, because an open slot
- * holds a RocksDB snapshot, which keeps deleted rows from being purged. stream_more runs on a worker thread, so reading
- * the rows does not block the HTTP loop. */
+ * holds a RocksDB snapshot, which keeps deleted rows from being purged. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -32,7 +31,6 @@ struct stream {
     struct msg_backup *reader;    /* owned; NULL: no slot is open */
 };
 
-/* Frees what the stream owns. The server calls it when the request ends, for whatever reason (req->on_end). */
 static void free_stream(struct request *req)
 {
     struct stream *stream = req->state;
@@ -83,8 +81,7 @@ static enum err write_rows(struct request *req, struct stream *stream, struct wh
     return OK;
 }
 
-/* Called by the server whenever the client can take more data. Advances the stream by one stage, or by one batch of
- * rows, and writes to req->out. */
+/* Advances the stream by one stage, or by one batch of rows, and writes to req->out. */
 static enum stream_next stream_more(struct request *req)
 {
     struct stream *stream = req->stream_state;
@@ -100,8 +97,7 @@ static enum stream_next stream_more(struct request *req)
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
 
-    /* Each slot passes through the first four stages in this order. After STREAM_WAITS, the server calls this function
-     * again when the linearizable read has ended. After STREAM_AGAIN, it calls again without waiting. */
+    /* Each slot passes through the first four stages in this order. */
     switch (stream->stage) {
     case STAGE_START_READ:
         start_slot_read(req, stream, /* next */ NULL);
@@ -190,7 +186,7 @@ void backup_run(struct request *req)
     if (err == OK && !has_slot)
         err = check_holds_all_slots(node, &why);
     if (err == OK)
-        err = request_admit_reader(req, &why); /* counts towards the limit on streams */
+        err = request_admit_reader(req, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

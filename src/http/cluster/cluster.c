@@ -124,7 +124,6 @@ void cluster_run(struct request *req)
 
 /* ---- slots ---------------------------------------------------------------------------------------- */
 
-/* Returns the progress of copying a slot's data to a replica that catches up. */
 static json_t *copy_progress_json(const struct node_replica *replica)
 {
     return JTREE_OBJECT({"bytes", jtree_u64(replica->transfer_bytes)}, {"row_count", jtree_u64(replica->transfer_rows)},
@@ -139,7 +138,7 @@ static const char *role_of(const struct node_replica *replica)
     return replica->learner ? "learner" : "follower";
 }
 
-/* Returns a replica as JSON. Its indexes and lag are null if it has not answered the current leader yet (unheard). */
+/* Returns a replica as JSON. Its indexes and lag are null if it has not answered the current leader yet. */
 static json_t *replica_json(const struct node_replica *replica)
 {
     static const char *const states[] = {[NODE_PROBE] = "probe",
@@ -172,8 +171,7 @@ static uint64_t shown_applied_index(const struct node_slot *slot, bool is_local_
 }
 
 /* Returns a view of a slot as JSON. `view_name` tells the client whose view it is: "leader", or "local" for this
- * node's. is_local_route is set for /v1/slots/{slot}/local, where "applied_index" is the index of the digest, so that
- * clients can compare the digests of replicas. The counts are null if the view lacks them. */
+ * node's. The counts are null if the view lacks them. */
 static json_t *slot_json(const struct node_slot *slot, bool is_local_route, const char *view_name)
 {
     char digest[HASH128_HEX_SIZE];
@@ -221,16 +219,15 @@ static bool retry_if_counts_need_disk(struct request *req, const struct node_slo
     return true;
 }
 
-/* Only the leader of a slot knows the state of all replicas. Slots are therefore requested from their leaders,
- * SLOTS_AT_ONCE at a time. During a leadership transfer, the call waits for the next leader. If a leader does not
- * answer within SLOT_VIEW_WAIT_MS, this node's own view is returned, with "view": "local". */
+/* The views are requested from their leaders, SLOTS_AT_ONCE at a time. If a leader does not answer within
+ * SLOT_VIEW_WAIT_MS, this node's own view is returned, with "view": "local". */
 enum { SLOTS_AT_ONCE = 64, SLOT_VIEW_WAIT_MS = 1000 };
 
 /* A walk over all slots, which calls on_slot for each of them and then on_end. */
 struct slot_walk {
-    struct node_call *calls;         /* in arena; those of the current group of slots */
+    struct node_call *calls;         /* in arena; those of the current round of slots */
     uint32_t next_slot, slots_count; /* the slots from next_slot on are not visited yet */
-    uint32_t group_end;              /* the current group has the slots from `next_slot` to group_end - 1 */
+    uint32_t group_end;              /* the current round has the slots from `next_slot` to group_end - 1 */
     struct node_slot *view;          /* buffer for the view of one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leader_view);
     request_handler *on_end;
@@ -273,7 +270,7 @@ static bool copy_view_and_free_result(const struct node_call *call, struct node_
     return has_view;
 }
 
-/* Calls walk->on_slot for each slot of the current group. It passes the leader's view if the leader has answered, and
+/* Calls walk->on_slot for each slot of the current round. It passes the leader's view if the leader has answered, and
  * otherwise this node's view. `calls` has the finished requests to the leaders, in the order of the slots. A slot
  * without a leader has no call. */
 static void visit_group(struct request *req, struct slot_walk *walk, const struct node_call *calls, uint32_t count)
@@ -283,7 +280,6 @@ static void visit_group(struct request *req, struct slot_walk *walk, const struc
         if (!copy_local_view_if_slot_exists(req, walk->next_slot, walk->view))
             continue;
 
-        /* The leader's view replaces the local one, if it has arrived. */
         bool is_leader_view = false;
         if (next_call < count && calls[next_call].slot == walk->next_slot) {
             is_leader_view = copy_view_and_free_result(&calls[next_call], walk->view);
@@ -297,7 +293,6 @@ static void visit_group(struct request *req, struct slot_walk *walk, const struc
 
 static void continue_walk(struct request *req);
 
-/* Runs when the leaders of the current group of slots have answered, or their calls have failed. */
 static void on_group_answered(struct request *req)
 {
     visit_group(req, req->state, req->calls, req->calls_count);
@@ -311,19 +306,18 @@ static void finish_slot_list(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Asks the leaders of the next group of slots for their views. When they have answered, on_group_answered visits these
+/* Asks the leaders of the next round of slots for their views. When they have answered, on_group_answered visits these
  * slots and calls this function again. After the last slot, runs walk->on_end. */
 static void continue_walk(struct request *req)
 {
     struct slot_walk *walk = req->state;
     while (walk->next_slot < walk->slots_count) {
-        /* After a long stretch of work, let other requests use this thread, and continue here later. */
         if (request_should_yield(req)) {
             request_yield(req, continue_walk);
             return;
         }
 
-        /* Gather the next group. Only a slot with a leader gets a call. */
+        /* Gather the next round. Only a slot with a leader gets a call. */
         uint32_t calls_count = 0;
         struct node_call *calls = walk->calls;
         walk->group_end = walk->next_slot;
@@ -332,7 +326,7 @@ static void continue_walk(struct request *req)
                 continue;
 
             /* If the reply needs counts that are not in memory, run this function again on a thread that may read the
-             * disk. It can gather the group anew, because the calls are only prepared here, and not yet sent. */
+             * disk. It can gather the round anew, because the calls are only prepared here, and not yet sent. */
             if (walk->needs_counts && retry_if_counts_need_disk(req, walk->view, continue_walk))
                 return;
             if (has_leader_to_ask(walk->view))
@@ -344,7 +338,7 @@ static void continue_walk(struct request *req)
             return;
         }
 
-        /* No slot of the group has a leader, so there is nothing to wait for. */
+        /* No slot of the round has a leader, so there is nothing to wait for. */
         visit_group(req, walk, /* calls */ NULL, /* count */ 0);
     }
 
@@ -382,7 +376,7 @@ void slots_run(struct request *req)
 
 /* Called for each slot by the walk that checks whether this node can be stopped safely. A slot allows that only if its
  * leader says that it keeps a majority of up-to-date replicas without this node. Otherwise this function puts the
- * reason into walk->refusal. is_leader_view says whether `slot` comes from the leader. */
+ * reason into walk->refusal. */
 static void check_slot_needs_node(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     struct slot_walk *walk = req->state;
@@ -399,8 +393,7 @@ static void check_slot_needs_node(struct request *req, const struct node_slot *s
         return;
 
     /* The stop is refused. In two cases the cause may be only a lack of information: the leader has not answered, or it
-     * is newly elected and has not heard from a replica that may well be up to date (has_unheard_replica).
-     * is_refusal_uncertain then makes the check repeat for a moment before the client gets the refusal. */
+     * is newly elected and has not heard from a replica that may well be up to date (has_unheard_replica). */
     walk->is_refusal_uncertain = !is_leader_view || has_unheard_replica;
     why_set(&walk->refusal, ERR_NEEDS_MAINTENANCE,
             walk->is_refusal_uncertain ? "it is not known whether slot %u needs this node"
@@ -408,7 +401,6 @@ static void check_slot_needs_node(struct request *req, const struct node_slot *s
             slot->slot);
 }
 
-/* Begins the walk of slots_check_stop again at the first slot. */
 static void repeat_stop_check(struct request *req)
 {
     struct slot_walk *walk = req->state;
@@ -472,7 +464,6 @@ static void show_slot(struct request *req, bool is_local_route)
         return;
     }
 
-    /* If the slot's counts were not in memory, run the route's handler again on a thread that may read the disk. */
     if (retry_if_counts_need_disk(req, slot, is_local_route ? slot_local_run : slot_run))
         return;
 
@@ -481,7 +472,6 @@ static void show_slot(struct request *req, bool is_local_route)
     } else if (is_led_here(req, slot)) {
         reply_with_slot(req, slot, /* is_local_route */ false, "leader");
     } else if (has_leader_to_ask(slot)) {
-        /* Another node is the leader. Ask it for its view. */
         prepare_view_call(req, &req->call, req->slot);
         request_wait_calls(req, &req->call, 1, on_view_answered);
     } else {

@@ -56,7 +56,7 @@ static void mark_list_incomplete(struct request *req, struct delete_job_listing 
 /* Called by the scan of step 1 for each slot: builds the query for a page of that slot's candidates. */
 static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with its scan */
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan;
     struct request *req = listing->reading.req;
     (void)limit; /* add_candidates limits the size of a round */
     *ret =
@@ -84,7 +84,6 @@ static void raise_horizon(struct delete_job_listing *listing, struct msg_job_sor
     listing->has_horizon = true;
 }
 
-/* Compares two candidates for qsort and bsearch, so that the highest sort key comes first. */
 static int compare_highest_first(const void *a, const void *b)
 {
     const struct job_candidate *one = a, *other = b;
@@ -132,7 +131,7 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
  * cannot be read does not fail the request; the reply then says that the list may lack jobs. */
 static enum err add_slot_candidates(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with its scan */
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan;
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
@@ -221,7 +220,7 @@ static void on_parts_read(struct request *req)
     end_round(req, listing, examined_count);
 }
 
-/* Runs when step 1 has ended. Begins step 2, which reads the candidates' parts from all slots. */
+/* Begins step 2, which reads the candidates' parts from all slots. */
 static void on_candidates_found(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
@@ -253,7 +252,7 @@ static void begin_round(struct request *req)
 
     const struct slot_scan scan = {.end_slot = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
                                    .consistency = NODE_LINEARIZABLE,
-                                   .items_left = 1, /* never lowered, so the scan visits all its slots */
+                                   .items_left = 1,
                                    .build_query = build_candidates_query,
                                    .visit = add_slot_candidates,
                                    .finish = on_candidates_found,
@@ -298,8 +297,7 @@ static enum msg_jobs_list jobs_index_for(const struct job_list *list)
     return MSG_JOBS_NEWEST;
 }
 
-/* Adds a page of delete jobs to `list`, the reply to GET /v1/jobs. This takes several handlers. The last of them calls
- * job_list_continue, which adds any other kinds of jobs and sends the reply. */
+/* Adds a page of delete jobs to `list`, the reply to GET /v1/jobs. */
 void delete_jobs_list(struct request *req, struct job_list *list)
 {
     /* If the client asks for queued jobs, there is nothing to add: a delete job always begins at once. */

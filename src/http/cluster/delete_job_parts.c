@@ -30,7 +30,7 @@ const struct consumer_progress *job_parts_consumer_progress(struct job_reading *
 /* Called by the scan for each slot: builds the query for the slot's parts of the jobs in reading->ids. */
 static void build_parts_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct job_reading *reading = (struct job_reading *)scan; /* the scan is its first member */
+    struct job_reading *reading = (struct job_reading *)scan;
     (void)limit;
     *ret = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
@@ -54,8 +54,7 @@ uint32_t job_sum_parts_count(const struct job_sum *job)
            job->parts_by_state[DELETE_JOB_CANCELLED];
 }
 
-/* A job's selector and other common fields are shown from one of its parts, job->sample. Returns whether `part`, which
- * is not counted in job yet, should become that sample. */
+/* Returns whether `part`, which is not counted in job yet, should become job->sample. */
 static bool knows_more_than_sample(const struct job_sum *job, const struct msg_delete_job *part)
 {
     if (job_sum_parts_count(job) == 0) /* there is no sample yet */
@@ -70,7 +69,6 @@ static bool knows_more_than_sample(const struct job_sum *job, const struct msg_d
     return job->sample.is_elsewhere && !part->is_elsewhere;
 }
 
-/* Adds one slot's part to the totals of its job. */
 static void add_part(struct request *req, struct job_sum *job, const struct msg_delete_job *part)
 {
     assert(part->state < DELETE_JOB_STATES);
@@ -113,11 +111,10 @@ static bool may_client_see_job(struct request *req, const struct msg_delete_job 
     return access_check_selection(req, &part->selection, /* why */ NULL) == OK;
 }
 
-/* Called by the scan when a slot has answered: adds its parts to reading->sums. A slot that cannot be read does not
- * fail the scan: it is counted, and the first such error is kept. */
+/* Called by the scan when a slot has answered: adds its parts to reading->sums. */
 static enum err add_slot_parts(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct job_reading *reading = (struct job_reading *)scan; /* the scan is its first member */
+    struct job_reading *reading = (struct job_reading *)scan;
     const struct node_call *call = slot_scan_call(scan);
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
@@ -162,7 +159,7 @@ void job_parts_read(struct request *req, request_handler *next)
 
     const struct slot_scan scan = {.end_slot = node_slot_count(http_node(req->http)),
                                    .consistency = NODE_LINEARIZABLE,
-                                   .items_left = 1, /* a scan ends early if this falls to 0; here it never does */
+                                   .items_left = 1,
                                    .build_query = build_parts_query,
                                    .visit = add_slot_parts,
                                    .finish = next,
@@ -309,13 +306,11 @@ static json_t *name_json(struct bytes name, bool is_withheld)
 }
 
 /* Returns the JSON members that only a delete job has: its selector, its counts, and the operator and reason that the
- * client gave. What all parts have in common is taken from one of them, job->sample. */
+ * client gave. */
 static json_t *delete_details_json(const struct job_sum *job)
 {
     const struct selection *selected = &job->sample.selection;
 
-    /* When a job ends, the user and channel names are removed from its stored selector. A bit in `withheld` remains for
-     * each removed name. The reply has JSON null for such a name, and omits a name that the selector never had. */
     bool has_users = selected->from_uid.len > 0 || (selected->withheld & SELECTION_FROM_UID) != 0;
     struct fields operator_and_reason = delete_origin_given(&job->sample.origin);
     json_t *ret = JTREE_OBJECT(

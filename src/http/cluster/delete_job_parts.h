@@ -45,7 +45,7 @@ void job_parts_read(struct request *req, request_handler *next);
 /* Returns an array that says, for each of reading->consumers, which channels the consumer follows, and up to which log
  * index it has processed the deletes of `slot`. The caller sends the array with its query to that slot, which needs it
  * to tell whether the consumers have processed a job's deletes. The array is valid until the scan moves on to its next
- * group of slots. */
+ * round of slots. */
 const struct consumer_progress *job_parts_consumer_progress(struct job_reading *reading, uint32_t slot);
 
 /* Returns the number of slots in the cluster. Call it after job_parts_read. */

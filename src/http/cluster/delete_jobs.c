@@ -33,7 +33,6 @@ struct beginning {
     bool is_repeated;
 };
 
-/* Ends delete_jobs_begin: gives req->state back to its caller, and runs the caller's next handler. */
 static void return_to_caller(struct request *req)
 {
     const struct beginning *beginning = req->state;
@@ -166,9 +165,6 @@ static void collect_awaited_indexes(struct job_reading *reading, const struct ms
     if (job->open_parts_count >= SHOWN_SLOTS_MAX) /* the reply describes only this many slots */
         return;
 
-    /* A replica will be reported as pending if it has not reached `awaited_index` in the slot's log. For an ended part,
-     * that is the entry that ended it. For a running part, it is the latest delete (last_index) or, if there is none
-     * yet, the entry that began the part (log_index). */
     bool has_ended = delete_job_is_finished(part->state);
     uint64_t awaited_index = has_ended ? part->ended_index : MAX(part->log_index, part->last_index);
     job->open_parts[job->open_parts_count++] = (struct open_part){.slot = reading->scan.slot,
@@ -188,7 +184,6 @@ static struct job_request *new_job_request(struct request *req)
     return job;
 }
 
-/* Returns the totals of the job's parts. Only one job is read, so there is only one sum. */
 static const struct job_sum *sum_of(const struct job_request *job)
 {
     return &job->reading.sums[0];
@@ -254,7 +249,6 @@ static uint32_t fill_part_items(const struct open_part *part, const struct node_
     for (uint32_t i = 0; i < call->admin->items_count; i++) {
         const struct node_admin_item *replica = &call->admin->items[i];
 
-        /* An "unheard" replica has not answered the leader, so its progress is unknown. */
         bool is_pending = replica->unheard || replica->applied < part->awaited_index;
         struct node_job_item *item = &items[count++];
         *item = (struct node_job_item){
@@ -278,8 +272,6 @@ static void append_unpurged_nodes(struct request *req, const struct job_request 
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
 
-            /* A replica has one purged index for all deletes, and one for erasures alone. `scope` selects the one for
-             * this job. */
             bool has_purged = replica->purged[job->open_parts[i].scope] >= job->open_parts[i].awaited_index;
             if (has_purged)
                 continue;
@@ -358,8 +350,7 @@ static void reply_with_certificate(struct request *req, const struct job_request
 }
 
 /* Sets view->items, the list that tells the client which slots and replicas a running job waits for. A job in any other
- * state gets an empty list. For each part job->open_parts[i], req->calls[i] has asked the slot's leader how far each
- * replica has applied the Raft log. */
+ * state gets an empty list. */
 static void set_view_items(struct request *req, const struct job_request *job, struct job_view *view)
 {
     /* A part needs one item for its slot, and one for each replica that the leader's answer can have. */
@@ -435,9 +426,8 @@ static bool have_replicas_caught_up(const struct request *req, const struct job_
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
 
-            /* awaited_index is the log entry that ended the part. Replicas first apply the log up to this entry, and
-             * then purge up to it. Check the step that the part was waiting for. `scope` selects the kind of purge that
-             * the job needs. */
+            /* Replicas first apply the log up to the part's end, and then purge up to it. Check the step that the part
+             * was waiting for. */
             raft_index reached_index =
                 job->open_parts[i].is_applied_everywhere ? replica->purged[job->open_parts[i].scope] : replica->applied;
             if (reached_index < job->open_parts[i].awaited_index)

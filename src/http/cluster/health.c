@@ -54,7 +54,7 @@ static enum err parse_excluded(struct request *req, struct ready_check *checks, 
             end++;
 
         size_t i = find_check(bytes_of(text.data + start, end - start));
-        if (i == NODE_READY_CHECKS) /* no check has this name */
+        if (i == NODE_READY_CHECKS)
             return why_set(why, ERR_BAD_PARAMETER,
                            "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'stopping'");
 
@@ -75,7 +75,7 @@ static void fill_checks(struct request *req, struct node_cluster *cluster, struc
         checks[i].result = results[i];
 }
 
-/* Returns the warnings of /readyz: problems that do not keep the node from serving requests. */
+/* Warnings are problems that do not keep the node from serving requests. */
 static json_t *warnings_json(const struct node_cluster *cluster)
 {
     char texts[4][NODE_NOTICE_MAX_BYTES] = {"", "", "", ""}; /* one for each warning; "": it does not apply */
@@ -205,8 +205,7 @@ static void await_restart_check(struct request *req)
 {
     const struct restart_wait *wait = req->state;
     struct restart_check *check = &req->http->restart_check;
-    /* wait->number is this request's ticket, and check->ended is the last ticket that the main thread has served. Until
-     * it has served this ticket, check->result is that of an older check. */
+    /* Until the main thread has served this request's number, check->result is that of an older check. */
     mutex_lock(&check->lock);
     bool has_ended = check->ended >= wait->number;
     struct why why = check->result;
@@ -227,13 +226,12 @@ static void await_restart_check(struct request *req)
     }
 }
 
-/* Begins to check whether this node is safe to stop. It is if it could start again, and no slot needs it. */
 static void begin_stop_check(struct request *req)
 {
     struct restart_wait *wait = req->state = arena_alloc(&req->arena, sizeof(*wait));
     wait->end_ms = clock_mono_ms() + RESTART_WAIT_MS;
 
-    /* Take a ticket for a restart check. The main thread sees that `asked` has grown, and runs the check. */
+    /* Take a number for a restart check. The main thread sees that `asked` has grown, and runs the check. */
     struct restart_check *check = &req->http->restart_check;
     mutex_lock(&check->lock);
     wait->number = ++check->asked;
@@ -245,8 +243,8 @@ static void begin_stop_check(struct request *req)
 
 /* Answers GET /readyz: the node is ready if all checks pass that the client has not excluded.
  *
- * With ?maintenance=1, the node must also be safe to stop. The first call starts to find that out (begin_stop_check).
- * If the node is safe to stop, this function is called again with has_passed_stop_check true, and replies. */
+ * With ?maintenance=1, the first call only starts begin_stop_check. If the node is safe to stop, this function is
+ * called again with has_passed_stop_check true, and replies. */
 static void readyz_answer(struct request *req, bool has_passed_stop_check)
 {
     struct why why = {.err = OK};

@@ -70,7 +70,7 @@ static const struct provider *provider_of_id(struct bytes id, uint64_t *ret_numb
  * in job->details. Frees job->details. */
 static json_t *summary_json(const struct job_view *job)
 {
-    /* The progress is rounded down, so an unfinished job never shows 1.000. total is never 0. */
+    /* The progress is rounded down, so an unfinished job never shows 1.000. */
     uint64_t thousandths = job->done * 1000 / job->total;
     bool has_detail = job->detail != NULL && job->detail[0] != '\0';
     bool has_ended = job->state != NODE_JOB_QUEUED && job->state != NODE_JOB_RUNNING;
@@ -216,12 +216,10 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
     /* A cursor is valid only for the same `state`. */
     list->scope = cursor_scope("jobs", /* no channel */ (struct channel){0}, state);
 
-    /* The jobs are listed newest first, and a page has those that sort below list->resume_below. The first page begins
-     * at the top; a cursor replaces this value. */
+    /* The first page begins at the top; a cursor replaces this value. */
     list->resume_below = (struct msg_job_sort_key){UINT64_MAX, UINT64_MAX};
 
-    /* The first providers_count entries of the table `providers` will be asked. By default that is only the first
-     * entry, the delete jobs, which every caller may list. */
+    /* By default only the delete jobs are listed, which every caller may see. */
     list->providers_count = PROVIDER_DELETES + 1;
 
     /* Without a cursor, this is the first page. There an admin also gets all jobs of the other providers, which are too
@@ -261,9 +259,6 @@ static void show_or_cancel(struct request *req, bool cancels)
     struct why why = {.err = OK};
     const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
 
-    /* Some ids contain a number that the provider needs to find the job: "members-<revision>" has a revision of the
-     * member table, and "<node>-..." has the node that runs the job. Even an invalid id has a provider, which replies
-     * that there is no such job. */
     uint64_t number_in_id = 0;
     const struct provider *provider = provider_of_id(req->name, &number_in_id);
 

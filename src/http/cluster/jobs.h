@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Helpers for handlers that start a job, on this node or on another. Implemented in jobs.c and node_jobs.c. Thread:
- * the request's. */
+/* Helpers for handlers that start a job, on this node or on another. Implemented in jobs.c and node_jobs.c.
+ * Thread: the request's. */
 #ifndef HTTP_JOBS_H
 #define HTTP_JOBS_H
 

@@ -80,8 +80,6 @@ void backup_confirm_run(struct request *req)
         return;
     }
 
-    /* node_record_backup returns the time that it records, but does not wait for the disk. The await_ handlers find
-     * that time in req->number, and reply when it is stored. */
     req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY);
     if (is_full)
         await_full_backup_stored(req);

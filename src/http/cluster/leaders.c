@@ -9,7 +9,6 @@
 #include "text/jtree.h"
 #include "http/request/reply.h"
 
-/* The result of one leadership transfer. */
 struct result {
     enum err err;
     struct why why;
@@ -80,7 +79,6 @@ static void on_batch_done(struct request *req)
         balance->results[move_index] = (struct result){req->calls[i].err, req->calls[i].why};
         req->is_partly_applied |= req->calls[i].err == OK;
 
-        /* The plan's numbers of leaders per node assume that all moves succeed. Correct them for the reply. */
         if (req->calls[i].err != OK)
             uncount_failed_move(&balance->plan, &balance->plan.moves[move_index]);
     }

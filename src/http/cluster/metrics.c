@@ -2,7 +2,7 @@
 /* GET /metrics: the metrics of the node and of the HTTP server. Counters exist from the start, with the value 0. A
  * gauge whose value is unknown is left out. No label contains the name of a channel.
  *
- * The reply is in the text format of Prometheus. `prefix` is the configured beginning of the metrics' names. */
+ * `prefix` is the configured beginning of the metrics' names. */
 #include "http/cluster/metrics.h"
 
 #include <inttypes.h>
@@ -46,8 +46,7 @@ static void write_histogram(struct buf *buf, const char *prefix, const char *nam
                count, prefix, name, (double)histogram->sum_us / 1e6, prefix, name, count);
 }
 
-/* Writes the counters, gauges and histograms that the tables of node/metrics.h list. Each table is a macro that
- * expands X once for each of its metrics. */
+/* Writes the counters, gauges and histograms that the tables of node/metrics.h list. */
 static void write_node_metrics(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
 #define X(field, name, help) metrics_write(out, prefix, name, "counter", help, metrics->field);
@@ -162,8 +161,7 @@ void metrics_run(struct request *req)
     buf_printf(out, "%sbuild_info{version=\"%s\"} 1\n", prefix, LETHE_VERSION);
     write_node_metrics(out, prefix, metrics);
 
-    /* metrics_write_slots returns false if it needs a value from the disk, for which the event loop must not wait. Then
-     * start over: with is_long set, request_yield runs this function again on a disk-read thread. */
+    /* Start over on a disk-read thread if a value is not in memory. */
     if (!metrics_write_slots(req, prefix)) {
         buf_clear(out);
         req->is_long = true;

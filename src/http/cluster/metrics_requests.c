@@ -67,7 +67,6 @@ void metrics_write_requests(struct request *req, const char *prefix)
     struct buf *buf = &req->out;
     struct http_stats *stats = arena_zero(&req->arena, sizeof(*stats));
 
-    /* Each event loop has counters of its own. */
     for (uint32_t i = 0; i < req->http->options.threads; i++)
         stats_sum(stats, &req->http->stats[i]);
 
@@ -84,7 +83,7 @@ void metrics_write_requests(struct request *req, const char *prefix)
     for (int i = STATS_SEND; i < STATS_OPERATIONS; i++) /* STATS_OTHER is not measured */
         write_latency(&stats->latencies[i], operation_names[i], prefix, buf);
 
-/* The counters without labels. HTTP_COUNTERS expands X once for each. */
+/* The counters without labels. */
 #define X(field, name, help) metrics_write(buf, prefix, name, "counter", help, load_counter(&stats->field));
     HTTP_COUNTERS(X)
 #undef X

@@ -97,7 +97,6 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
         node_count_deletes(node, slot->slot, replica->applied_index, read_max, sums->may_read_disk, &count, &oldest_ms,
                            /* why */ NULL);
     if (err != OK) {
-        /* ERR_WOULD_WAIT: the records are only on disk. metrics_write_slots may then retry on another thread. */
         sums->has_skipped_disk_read |= err == ERR_WOULD_WAIT;
         backlog->is_unknown = true; /* the series for the replica's node are left out */
         return;
@@ -111,7 +110,7 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
 /* Returns whether the replica counts as too far behind its leader, for the metric replica_lag_count. */
 static bool is_lagging(const struct node *node, const struct node_replica *replica)
 {
-    /* A learner is a new replica that begins empty, so its lag is expected. */
+    /* A learner begins empty, so its lag is expected. */
     if (replica->learner)
         return false;
 
@@ -128,7 +127,7 @@ static void add_led_slot(struct request *req, const struct node_slot *slot, stru
     struct node *node = http_node(req->http);
     uint32_t voters_count = 0, live_voters_count = 0;
     sums->led++;
-    sums->undecided += slot->undecided; /* its replicas differ, and no majority of them is equal */
+    sums->undecided += slot->undecided;
 
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
@@ -138,7 +137,7 @@ static void add_led_slot(struct request *req, const struct node_slot *slot, stru
         if (replica->node == node_self(node))
             continue;
         sums->states[replica->state]++;
-        sums->checked[replica->checked]++; /* the result of its last comparison with the others */
+        sums->checked[replica->checked]++;
         sums->lagging += is_lagging(node, replica);
         add_pending_deletes(node, slot, replica, sums);
     }
@@ -165,8 +164,7 @@ static void write_gauge(struct buf *out, const char *prefix, const char *name, c
     metrics_write(out, prefix, name, "gauge", help, value);
 }
 
-/* Writes the totals of the other nodes' replicas in the slots that this node leads. A comparison tests whether the
- * replicas of a slot have the same data. */
+/* Writes the totals of the other nodes' replicas in the slots that this node leads. */
 static void write_replica_totals(struct buf *out, const char *prefix, const struct sums *sums)
 {
     metrics_head(out, prefix, "replicas", "gauge",
@@ -224,7 +222,6 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
     }
 }
 
-/* Writes the gauges that count slots. */
 static void write_slot_totals(struct buf *out, const char *prefix, const struct sums *sums, uint32_t slots_count)
 {
     write_gauge(out, prefix, "slots", "Slots in the cluster.", slots_count);
@@ -253,11 +250,9 @@ static void write_slot_gauge(struct buf *out, const char *prefix, const struct s
     metrics_head(out, prefix, gauge->name, "gauge", gauge->help);
 
     for (uint32_t i = 0; i < slots_count; i++) {
-        /* Skip a slot that has no replica here, or whose value could not be read from the store. */
         if (!slots[i].holds || (gauge->needs_counts && !slots[i].has_counts))
             continue;
 
-        /* The gauge shows the field of struct node_slot that lies at gauge->offset. */
         uint64_t value;
         memcpy(&value, (const char *)&slots[i] + gauge->offset, sizeof(value));
         buf_printf(out, "%s%s{slot=\"%u\"} %" PRIu64 "\n", prefix, gauge->name, i, value);
@@ -297,7 +292,6 @@ bool metrics_write_slots(struct request *req, const char *prefix)
      * out instead. */
     bool may_retry = !req->is_long && !metrics_is_disk_slow(req);
 
-    /* Copy the state of each slot into `slots`, and add it to the sums. */
     for (uint32_t i = 0; i < slots_count; i++) {
         memset(&slots[i], 0, sizeof(slots[i]));
         slots[i].slot = i;
@@ -306,7 +300,6 @@ bool metrics_write_slots(struct request *req, const char *prefix)
             slots[i].replicas_count = 0;
         add_slot(req, &slots[i], sums);
 
-        /* Retry if the slot's delete records or its counts could not be read. */
         if (may_retry && (sums->has_skipped_disk_read || !slots[i].has_counts))
             return false;
     }

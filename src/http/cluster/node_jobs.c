@@ -141,7 +141,7 @@ void node_jobs_cancel(struct request *req, uint64_t owner)
 }
 
 /* Runs when the reports of all nodes have been collected, and adds their jobs to the list that the client has asked
- * for. job_list_continue then adds any other kinds of jobs, and sends the reply. */
+ * for. */
 static void list_reported_jobs(struct request *req, const struct reports *reports)
 {
     struct job_list *list = reports->arg;
@@ -201,8 +201,6 @@ void compaction_run(struct request *req)
     if (err == OK)
         err = json_fields_name(body, "family", &family, &why);
 
-    /* If the body names another node, jobs_begin_elsewhere forwards the request to it, and takes care of the reply.
-     * If "node" is invalid, it sets err and returns false. */
     if (err == OK && jobs_begin_elsewhere(req, body, NODE_JOB_ASK_COMPACT, family, &err, &why))
         return;
 

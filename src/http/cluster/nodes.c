@@ -98,7 +98,6 @@ static void send_change(struct request *req, const struct node_member_change *ch
     request_wait_calls(req, &req->call, 1, change->dry_run ? on_placement_answered : on_change_answered);
 }
 
-/* Parses the body of a request to add a node. */
 static enum err parse_new_node(struct request *req, struct node_member_change *change, struct why *why)
 {
     const struct jvalue *body = NULL;
@@ -140,8 +139,7 @@ void nodes_add_run(struct request *req)
 }
 
 /* Parses and starts a request to change the cluster, other than adding a node. req->number is the id of the node to
- * drain, undrain or remove. Some changes, such as finalizing an upgrade, concern no particular node. They must still
- * carry a valid id, so the caller sets req->number to this node's id. */
+ * drain, undrain or remove. */
 static void parse_and_send_change(struct request *req, enum node_member_what what)
 {
     struct node_member_change change = {.what = what, .id = (node_id)req->number};

@@ -14,7 +14,6 @@
 #include "text/jtree.h"
 #include "http/request/reply.h"
 
-/* The error of one slot. */
 struct failure {
     uint32_t slot;
     enum err err;
@@ -91,7 +90,6 @@ static void on_batch_done(struct request *req)
             continue;
         }
 
-        /* call->admin is the slot's result. Write it as the next item of the reply. */
         assert(call->admin != NULL);
         operation->write_result(&req->out, call->slot, call->admin);
         free(call->admin);
@@ -104,7 +102,6 @@ static void on_batch_done(struct request *req)
         start_batch(req);
 }
 
-/* Starts the calls for the next batch of slots. */
 static void start_batch(struct request *req)
 {
     struct slot_operation *operation = req->state;
@@ -196,9 +193,10 @@ void collect_delete_log_run(struct request *req)
         start_operation(req, operation);
 }
 
-/* ---- full copy of a slot --------------------------------------------------------------------- */
+/* ---- full sync of a slot --------------------------------------------------------------------- */
 
-/* Runs when the request for a full copy was accepted or has failed. It does not wait for the copy, hence the 202. */
+/* Runs when the request for a full install was accepted or has failed. It does not wait for the install, hence the
+ * 202. */
 static void on_full_sync_answered(struct request *req)
 {
     if (reply_calls_error(req))
@@ -208,7 +206,7 @@ static void on_full_sync_answered(struct request *req)
                                  {"accepted", json_true()}));
 }
 
-/* POST /v1/admin/slots/{slot}:full-sync: has the replica on `node` replaced by a full copy of the slot. */
+/* POST /v1/admin/slots/{slot}:full-sync: has the replica on `node` replaced by a full install. */
 void full_sync_run(struct request *req)
 {
     struct why why = {.err = OK};

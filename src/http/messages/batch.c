@@ -63,7 +63,6 @@ static enum err too_many_messages(struct why *why)
     return why_set(why, ERR_TOO_LARGE, "the batch must have at most %d messages", HTTP_BATCH_MAX_MESSAGES);
 }
 
-/* Moves the batch's items to a new array with room for `capacity` of them. */
 static void resize_items(struct request *req, struct batch_request *batch, uint32_t capacity)
 {
     struct message_input *items = arena_alloc(&req->arena, capacity * sizeof(*items));
@@ -152,7 +151,6 @@ static enum err read_ndjson_batch(struct request *req, bool messages_name_channe
         if (batch->items_count == HTTP_BATCH_MAX_MESSAGES)
             return too_many_messages(why);
 
-        /* Only the members of the message are inspected, so the parsed tree needs only one level below its root. */
         if (jvalue_parse(line, /* node_depth */ 1, &req->arena, &value, why) != OK)
             return why_wrap(why, "input line %u", line_number);
         (void)message_input_read_json(req, value, messages_name_channel, batch_add(req, batch));
@@ -287,8 +285,7 @@ static struct blob *encode_group(struct request *req, const struct batch_request
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
     fill_command_parts(batch, group, parts);
 
-    /* If-Match, if there is one, goes into the first part. It is allowed only in an atomic batch, which has no other
-     * part. */
+    /* If-Match, if there is one, goes into the first part. */
     enum err err = etag_add_condition(&batch->if_match, parts, /* why */ NULL);
     assert(err == OK); /* read_if_match_header has checked the condition */
 
@@ -338,8 +335,7 @@ static bool batch_write_result(struct request *req, const struct batch_request *
     const struct why *why = NULL;
     struct why explained;
     enum err err = outcome_of(batch, item, &result, &why);
-    /* `result` is the slot's answer for this message. It is NULL if the message was never sent, or if its whole command
-     * failed. A refusal in `result` is only an error code, so create the text for the client here. */
+    /* A refusal in `result` is only an error code, so create the text for the client here. */
     if (err != OK && result != NULL) {
         message_input_explain(item, result, /* in_batch */ true, &explained);
         why = &explained;
@@ -414,8 +410,7 @@ static void refuse_by_result(struct request *req, const struct msg_append_result
     const struct batch_request *batch = req->state;
     message_input_explain(&batch->items[index], result, /* in_batch */ true, &why);
 
-    /* A client can require a last seq with expected_last_seq or with the header If-Match. The text in `why` speaks of
-     * expected_last_seq, so replace it if the client has used the header. */
+    /* The text in `why` speaks of expected_last_seq, so replace it if the client has used If-Match. */
     if (result->err == ERR_SEQ_MISMATCH && batch->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
 
@@ -486,8 +481,6 @@ static void reply_after_commands(struct request *req)
     if (req->calls_count == 1)
         reply_set_applied_header(req, req->calls[0].applied_index);
 
-    /* The reply is a single error in two cases: all commands have failed, or the batch is atomic and one of its
-     * messages has failed. Otherwise the reply lists the result of each message. */
     bool is_refused = refuse_if_all_calls_failed(req);
     if (!is_refused && batch->is_atomic)
         is_refused = refuse_if_any_failed(req, batch);
@@ -541,7 +534,6 @@ static void fail_imports_after_invalid(struct request *req, struct batch_request
 {
     struct why *why = NULL; /* the error that the later messages share; NULL: no message was invalid so far */
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
-        /* A position with the count 0 is not set. */
         bool has_only_position = item->original.import_position.count != 0 && item->original.seq == 0;
         if (item->err != OK && why == NULL) {
             why = arena_alloc(&req->arena, sizeof(*why));
@@ -645,7 +637,6 @@ static void free_long_body(struct request *req, struct batch_request *batch)
     request_free_body(req);
 }
 
-/* Sends the command of each slot. */
 static void send_commands(struct request *req, struct batch_request *batch)
 {
     uint64_t bytes = 0;
@@ -694,8 +685,7 @@ static void start_batch(struct request *req, bool messages_name_channel)
     if (is_atomic && !check_atomic_or_reply(req, batch))
         return;
 
-    /* The client could never send a corrected message if later ones were stored (fail_imports_after_invalid). A dry run
-     * stores nothing, and does not need this precaution. */
+    /* A dry run stores nothing, so it cannot skip a message. */
     if (!is_dry_run)
         fail_imports_after_invalid(req, batch);
     group_items(req, batch);

@@ -43,7 +43,7 @@ static int compare_names(const void *a, const void *b)
  * slots so far, sorted and without duplicates. */
 static void add_users(struct request *req, struct blocked_users *page, const struct msg_blocks *found)
 {
-    /* Append the names that the page lacks, and sort again. The array has room for page->limit more names. */
+    /* Append the names that the page lacks, and sort again. */
     uint32_t sorted_count = page->count;
     for (uint32_t i = 0; i < MIN(found->count, page->limit); i++)
         if (bsearch(&found->users[i], page->users, sorted_count, sizeof(*page->users), compare_names) == NULL)
@@ -58,14 +58,14 @@ static void add_users(struct request *req, struct blocked_users *page, const str
     page->count = MIN(page->count, page->limit);
 }
 
-/* Runs when scan->slot has answered. Merges its blocked users into the page. */
+/* Merges the blocked users of scan->slot into the page. */
 static enum err merge_slot_blocks(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        add_users(req, (struct blocked_users *)scan, &answer.blocks); /* scan is the first member */
+        add_users(req, (struct blocked_users *)scan, &answer.blocks);
     arena_done(&arena);
     return err;
 }
@@ -121,7 +121,6 @@ void blocks_run(struct request *req)
     /* Make room for two pages: add_users first appends a slot's users, and only then drops those that do not fit. */
     page->users = arena_alloc(&req->arena, 2 * page->limit * sizeof(*page->users));
 
-    /* The scan would end early if items_left reached 0. Nothing decreases it here, so every slot is visited. */
     page->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                     .consistency = NODE_LINEARIZABLE,
                                     .items_left = 1,

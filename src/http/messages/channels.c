@@ -36,15 +36,12 @@ static void write_channel(const struct request *req, struct buf *out, const stru
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
 
-    /* After a restore from a backup, the numbering jumps ahead, so that the seqs of lost messages are not used again.
-     * "skipped" lists these gaps. */
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
 
     jwrite_member_bool(out, "held", channel->hold.len > 0);
     if (channel->hold.len > 0)
         held_write_name(req, out, channel->hold);
 
-    /* If messages were imported from another system, say how far the import has come. */
     if (channel->import_position.count != 0) {
         jwrite_key(out, "import_position");
         buf_put_u8(out, '{');
@@ -73,7 +70,7 @@ static void reply_channel(struct request *req)
 {
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
-        return; /* the read has failed, and the error was sent */
+        return;
 
     /* Take the name and the slot from the request, so that they are set even if the channel does not exist yet. */
     channel.channel = req->channel;
@@ -81,8 +78,8 @@ static void reply_channel(struct request *req)
 
     etag_set_channel(req, &channel);
 
-    /* reply_if_unchanged replies with 304 if the client already has this ETag. Skip that for a held channel: the body
-     * can have the name of the hold, and that name can change while the ETag stays the same. */
+    /* A held channel gets no 304: the body can have the name of the hold, and that name can change while the ETag stays
+     * the same. */
     if (channel.hold.len == 0 && reply_if_unchanged(req))
         return;
 
@@ -142,7 +139,7 @@ struct channels_state {
     bool is_by_time, includes_empty, includes_first_message;
     uint64_t scope;
     struct sort_key previous_page_last; /* from the cursor; has an empty id on the first page */
-    uint32_t first_piece_limit;         /* limit of the first query (piece) in each slot */
+    uint32_t first_piece_limit;         /* limit of the first query in each slot */
     uint32_t piece_limit;               /* limit of the next query in scan.slot */
     struct kept_key last_read;          /* the last channel that was read in scan.slot */
     struct kept_key bound;              /* this channel and all later ones do not fit on the page */
@@ -181,7 +178,6 @@ static int compare_candidates(const void *a, const void *b)
     return compare_keys(&((const struct candidate *)a)->key, &((const struct candidate *)b)->key);
 }
 
-/* Stores the key in *kept, with a copy of its channel id. */
 static void copy_key(struct kept_key *kept, struct sort_key key)
 {
     memcpy(kept->id, key.channel.id.data, key.channel.id.len);
@@ -205,7 +201,6 @@ static bool is_beyond_page(const struct channels_state *state, const struct sort
     return is_past_horizon(state, key) || (has_key(&state->bound) && compare_keys(key, &state->bound.key) >= 0);
 }
 
-/* Adds a copy of item to the candidates. */
 static void add_candidate(struct request *req, struct channels_state *state, struct candidate item)
 {
     struct arena *arena = request_scratch(req);
@@ -246,8 +241,7 @@ static void trim_candidates(struct request *req, struct channels_state *state)
     arena_done(&old_arena);
 }
 
-/* Builds the query for the next piece of a slot. The scan also prepares queries for the slots after its current one,
- * scan->slot. Only the current slot can have been read in part; the others get the query for their first piece. */
+/* Builds the query for the next channels of a slot. */
 static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
@@ -307,19 +301,20 @@ static bool should_trim(const struct channels_state *state)
 }
 
 /* Adds the channels that the current slot has returned (`found`) to the candidates. Then decides whether the scan reads
- * another piece of this slot (scan->has_more_items), or goes on to the next slot. */
+ * more of this slot (scan->has_more_items), or goes on to the next slot. */
 static void add_piece_and_advance(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
     struct sort_key last = add_candidates(req, state, found);
-    state->piece_limit = MIN(2 * found->count, HTTP_PIECE_ITEMS); /* each piece is twice as large as the last */
+    state->piece_limit = MIN(2 * found->count, HTTP_PIECE_ITEMS);
     state->channels_read_count += found->count;
     if (should_trim(state))
         trim_candidates(req, state);
 
     /* Normally a slot is read to its end. But a slot returns its channels by name. So in a list by name, if the last
-     * channel of this piece is already beyond the page, the rest of the slot is too. */
-    scan->has_more_items = found->more && last.channel.id.len > 0; /* an empty piece has no channel to continue after */
+     * channel of this answer is already beyond the page, the rest of the slot is too. */
+    scan->has_more_items =
+        found->more && last.channel.id.len > 0; /* an empty answer has no channel to continue after */
     if (scan->has_more_items && !state->is_by_time && is_beyond_page(state, &last))
         scan->has_more_items = false;
 
@@ -342,11 +337,10 @@ static void add_piece_and_advance(struct request *req, struct channels_state *st
 }
 
 /* Runs when scan->slot has answered a query with some of its channels, and adds them to the candidates for the page.
- * With order=recent, every matching channel must be read to find the most recent ones. To limit that work, the request
- * fails after more than CHANNELS_READ_MAX channels. */
+ * With order=recent, the request fails after more than CHANNELS_READ_MAX channels. */
 static enum err visit_slot_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct channels_state *state = (struct channels_state *)scan; /* scan is its first member */
+    struct channels_state *state = (struct channels_state *)scan;
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
@@ -454,9 +448,7 @@ static void write_first_messages(struct request *req)
     read_first_messages(req, state);
 }
 
-/* With the parameter include_first_message, the reply shows each channel together with its first message. This starts
- * reading these messages for the next few channels. When the reads are done, write_first_messages appends those
- * channels to the reply, and calls this function again. Once no channel is left, this sends the reply. */
+/* Starts reading the first messages of the next few channels. Once no channel is left, this sends the reply. */
 static void read_first_messages(struct request *req, struct channels_state *state)
 {
     uint32_t count = MIN(state->candidates_count - state->written_count, (uint32_t)FIRST_MESSAGES_AT_ONCE);
@@ -540,7 +532,7 @@ static enum err read_order_and_include_empty(struct request *req, struct channel
     if (may_read_all_channels && state->prefix.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' needs a 'channel_prefix'",
                        state->is_by_time ? "order=recent" : "include_empty=false");
-    state->scan.is_unbounded = may_read_all_channels; /* restarts the timeout after each piece */
+    state->scan.is_unbounded = may_read_all_channels;
     return OK;
 }
 

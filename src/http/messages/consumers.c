@@ -96,7 +96,7 @@ static bool load_consumers_or_fail(struct request *req, struct consumers_request
  * has confirmed that slot. */
 static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct consumers_request *state = (struct consumers_request *)scan; /* scan is its first member */
+    struct consumers_request *state = (struct consumers_request *)scan;
 
     /* The query points to an array with an element for each consumer, which must last until the slot has answered. Up
      * to HTTP_LIST_SLOTS_AT_ONCE consecutive slots are asked at a time. So state->progress has that many arrays (rows),
@@ -120,8 +120,8 @@ static enum err merge_lags_and_check_cursor(struct request *req, struct slot_sca
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
 
-    /* A cursor that is ahead of the log would confirm deletes that have not happened yet. For a request without a
-     * cursor, such as a GET, new_cursor_index is 0 and passes. */
+    /* A cursor that is ahead of the log would confirm deletes that have not happened yet. Without a cursor,
+     * new_cursor_index is 0 and passes. */
     uint64_t new_cursor_index = consumer_confirmed(&state->command.stated, state->cluster, scan->slot);
     if (err == OK && new_cursor_index > answer.lags.applied_index)
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
@@ -145,7 +145,7 @@ static void read_lags(struct request *req, struct consumers_request *state, requ
     state->progress = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * state->shown_count * sizeof(*state->progress));
     state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
-                                     .items_left = 1, /* never decreases, so every slot is visited */
+                                     .items_left = 1,
                                      .build_query = ask_for_lags,
                                      .visit = merge_lags_and_check_cursor,
                                      .finish = finish};
@@ -250,7 +250,6 @@ static void reply_list(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Continues GET /v1/consumers after slot 0 was read. */
 static void continue_list(struct request *req)
 {
     struct consumers_request *state = req->state;
@@ -269,7 +268,6 @@ void consumers_run(struct request *req)
     confirmations_read_consumers(req, continue_list);
 }
 
-/* Continues the GET of one consumer after slot 0 was read. */
 static void continue_get(struct request *req)
 {
     struct consumers_request *state = req->state;
@@ -374,14 +372,8 @@ static bool is_cursor_ahead(const struct consumers_request *state, const struct 
     for (uint32_t slot = 0; slot < stated->slots_count; slot++) {
         uint64_t confirmed_index = consumer_confirmed(stored, state->cluster, slot);
 
-        /* Slot 0 is special, because storing a cursor adds an entry to its log. A reader that confirms index 100 adds
-         * entry 101, then confirms 101 and adds 102, and so on without end.
-         *
-         * To break this loop, slot 0 reports its latest run of consecutive entries that changed only consumers:
-         * run_after + 1 to run_last. The run has no deletes to confirm. So a consumer that has confirmed everything
-         * before the run counts as having confirmed the run too.
-         *
-         * A consumer that has confirmed nothing yet is left out of this rule, so that its first cursor is stored. */
+        /* Storing a cursor adds an entry to slot 0, which need not be confirmed in turn (see struct consumers). A
+         * consumer that has confirmed nothing yet is left out of this rule, so that its first cursor is stored. */
         bool has_confirmed_any = confirmed_index > 0;
         bool has_reached_run = slot == 0 && has_confirmed_any && confirmed_index >= state->all.run_after;
         if (has_reached_run)
@@ -459,11 +451,8 @@ static void continue_put(struct request *req)
         return;
     }
 
-    /* Storing a cursor confirms all deletes before it. Two checks keep a client from confirming unseen deletes:
-     * - An existing consumer must have reached the new cursor by reading on from its stored cursor. A feed that began
-     *   elsewhere may have skipped deletes.
-     * - The cursor must not point past the end of any slot's log. If this node has applied all slots up to the cursor,
-     *   that is certain. Otherwise each slot must be asked, which read_lags does along with reading the lags. */
+    /* Storing a cursor confirms all deletes before it. So it must come from the right feed, and must not point past the
+     * end of any slot's log. If this node cannot tell the latter, read_lags asks the slots. */
     bool would_change = choose_action(state, stored);
     if (!would_change)
         read_lags(req, state, reply_consumer); /* reply as to a GET */
@@ -484,7 +473,7 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     struct consumer *stated = &state->command.stated;
     struct feed_cursor cursor;
     struct bytes encoded;
-    stated->cluster = state->cluster;       /* the id of this node's cluster; a restore changes it */
+    stated->cluster = state->cluster;
     state->cursor_origin = FEED_FROM_START; /* for a PUT without a cursor */
     if (state->cluster == 0)
         return why_set(why, ERR_STARTING, "this node is in no cluster yet");

@@ -40,8 +40,7 @@ enum { FIRST_PAUSE_MS = 20, LONGEST_PAUSE_MS = 250 };
 
 enum delete_state { UNKNOWN, PENDING, APPLIED, PURGED };
 
-/* Returns whether a replica has reported that it has purged the delete. A replica reports up to which log index it has
- * purged: one index for deletes with the option `erase`, which are purged sooner, and one for the others. */
+/* Returns whether a replica has reported that it has purged the delete. */
 static bool has_purged(const struct node_admin_item *item, const struct status_state *state)
 {
     return item->purged[purge_scope_of(state->record.origin.erases)] >= state->log_index;
@@ -172,7 +171,6 @@ static void reply_or_wait(struct request *req)
     uint64_t now_ms = clock_mono_ms();
     state->has_asked_replicas = false; /* the next round asks them again */
 
-    /* Each pause is 1.5 times as long as the last. */
     state->pause_ms = MIN(MAX(state->pause_ms * 3 / 2, FIRST_PAUSE_MS), LONGEST_PAUSE_MS);
 
     if (must_wait(state) && now_ms < state->until_ms && !http_is_stopping(req->http))
@@ -224,7 +222,6 @@ static void on_consumers_read(struct request *req)
 {
     struct status_state *state = req->state;
 
-    /* A consumer that reads the delete's channel has confirmed the delete if it has reached log_index in this slot. */
     const struct confirmable this_delete = {.selection =
                                                 selection_of_record(state->record.channel, state->record.trace),
                                             .indexes = &state->log_index,
@@ -235,8 +232,8 @@ static void on_consumers_read(struct request *req)
 
     /* Do not ask the replicas if the proof already says that all have purged the delete.
      *
-     * Also do not ask them twice in a round. If their answers show that state->proof is out of date,
-     * on_replicas_answered reads the proof and the consumers again, so this function runs a second time. */
+     * Also do not ask them twice in a round. This function runs a second time if on_replicas_answered reads the proof
+     * again. */
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
@@ -331,8 +328,7 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
 
 /* Starts a request for the status of a delete or, with is_certificate, for its certificate.
  *
- * The URL parameter `wait` says how long the client is willing to wait. For a status, `wait_for` names the state to
- * wait for. A request for a certificate always waits for the purge, because there is no certificate before it. */
+ * A request for a certificate always waits for the purge. */
 static void start_status(struct request *req, bool is_certificate)
 {
     struct why why = {.err = OK};
@@ -375,7 +371,6 @@ struct list_state {
 /* The meaning of cursor.numbers: the next page begins in this slot, after this log index. */
 enum { CURSOR_SLOT, CURSOR_SINCE_INDEX };
 
-/* Writes a delete record as a JSON object. */
 static void write_record(struct buf *out, const struct msg_delete_record *record)
 {
     const struct range *ranges = record->ranges;
@@ -486,10 +481,10 @@ static void ask_records(struct slot_scan *scan, uint32_t slot, uint32_t limit, s
 }
 
 /* Runs when scan->slot has answered. Writes its records that match the channel filter, and notes where the list
- * continues. scan->items_left is the room that is left on the page. */
+ * continues. */
 static enum err write_slot_records(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct list_state *state = (struct list_state *)scan; /* scan is its first member */
+    struct list_state *state = (struct list_state *)scan;
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
@@ -547,9 +542,8 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
 {
     struct msg_deletes_query *query = &state->query;
 
-    /* The server also writes delete records when messages expire or are edited. `include_automatic` says whether to
-     * list these. By default they are hidden. But a filter by operator or reason shows them by default, because a
-     * client that asks for operator=retention wants exactly the records of expired messages. */
+    /* The records of expiries and edits are hidden by default. But a filter by operator or reason shows them by
+     * default, because a client that asks for operator=retention wants exactly the records of expired messages. */
     bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
     enum err err = slot_scan_parse(req, &state->scan, why); /* `limit` and `consistency` */
     if (err == OK)

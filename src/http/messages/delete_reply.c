@@ -29,7 +29,6 @@ static bool has_applied(const struct request *req, const struct node_slot *slot,
 {
     if (node == req->call.served_by) /* it ran the command */
         return true;
-    /* `holds` says that this node has a replica, and digest_index is the last entry that is applied to its data. */
     if (node == node_self(http_node(req->http)))
         return slot->holds && slot->digest_index >= log_index;
 

@@ -382,9 +382,8 @@ static enum err check_if_match(struct request *req, const struct etag *etag, str
     return err == OK ? etag_check(etag, &answer.channel, why) : err;
 }
 
-/* Ends a delete of given seqs in a forgotten channel. Runs after a command that has deleted nothing and has only
- * recorded the demand (store/forgotten.h), so that no undo brings these messages back. Although that command has
- * succeeded, the client gets ERR_END_BEYOND_LAST, because the last seq of a forgotten channel is 0. */
+/* Ends a delete of given seqs in a forgotten channel. The command has only recorded the demand (store/forgotten.h).
+ * Although it has succeeded, the client gets ERR_END_BEYOND_LAST, because the last seq of a forgotten channel is 0. */
 static void refuse_after_demand(struct request *req)
 {
     if (reply_calls_error(req))
@@ -419,9 +418,8 @@ static void on_preview_read(struct request *req)
     if (has_demand)
         state->parts.origin.demand = preview->demand;
 
-    /* ERR_END_BEYOND_LAST comes with a demand if the channel was forgotten. The channel has no seqs now, so every range
-     * ends beyond its last seq, but an undo could bring its messages back. So first send a command that only records
-     * the demand. refuse_after_demand then replies with the error. */
+    /* A forgotten channel has no seqs, so every range ends beyond its last seq. But an undo could bring its messages
+     * back. So first send a command that only records the demand. refuse_after_demand then replies with the error. */
     if (err == ERR_END_BEYOND_LAST && has_demand) {
         delete_parts_send(req, &state->parts, refuse_after_demand); /* parts has no ranges */
         return;
@@ -452,8 +450,6 @@ static bool needs_preview(const struct delete_state *state)
     if (state->request.erase)
         return true;
 
-    /* "Long" covers many seqs, and also every form that names no seqs (keep, before), whose ranges only the
-     * preview can find. */
     return delete_parts_is_long(&state->request) || state->dry_run || state->if_match.kind != ETAG_NONE;
 }
 
@@ -476,9 +472,8 @@ static void start_or_reject_delete(struct request *req, struct delete_state *sta
         return;
     }
 
-    /* Read the preview first. Each request_ask adds a query to that read; If-Match also needs the channel's state. */
     state->request.channel = req->channel;
-    req->is_long = delete_parts_is_long(&state->request); /* keeps long work off the event loop */
+    req->is_long = delete_parts_is_long(&state->request);
     request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
     if (state->if_match.kind != ETAG_NONE)
         request_ask(req, MSG_QUERY_CHANNEL);

@@ -43,7 +43,7 @@ static enum err read_json_body(struct request *req, struct message_input *input,
     if (err != OK)
         return err;
     if (message_input_read_json(req, body, /* with_channel */ false, input) != OK)
-        return OK; /* the caller finds the error in input->err */
+        return OK;
 
     err = json_fields_bool(body, "erase", ret_erases, why);
     if (err == OK)
@@ -70,7 +70,6 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
     else if (message_input_read_raw(req, &input) == OK)
         err = query_number(&req->query, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, why);
 
-    /* In both forms, input.err reports an invalid payload, and err any other mistake. */
     if (input.err != OK) {
         *why = *input.why;
         return input.err;
@@ -105,9 +104,9 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
     edit->seq = req->number;
     edit->payload = input.message.payload;
     edit->payload_encoding = input.message.payload_encoding;
-    memcpy(edit->salt, input.message.salt, sizeof(edit->salt)); /* random bytes for the message's hash */
+    memcpy(edit->salt, input.message.salt, sizeof(edit->salt));
     edit->origin.request_id = bytes_of_string(req->id);
-    access_set_operator(req, &edit->origin); /* the name of the client's token, if any, overrides "operator" */
+    access_set_operator(req, &edit->origin);
     return command_check(command, why);
 }
 
@@ -152,7 +151,6 @@ static void reply_edited(struct request *req, const struct msg_edit_result *resu
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Sends the client the result of the edit's command. */
 static void reply_after_command(struct request *req)
 {
     struct msg_result *result = req->call.result; /* NULL if the call has failed */
@@ -181,8 +179,7 @@ static void check_and_send_edit(struct request *req)
         return;
 
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
-    /* Even an error reply tells the client up to which log index the slot was applied (Lethe-Applied-Index). A failed
-     * query may leave answer.applied_index at 0; the index at which the read call ended is used then. */
+    /* A failed query may leave answer.applied_index at 0; the index at which the read call ended is used then. */
     reply_set_applied_header(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -229,7 +226,6 @@ void edit_run(struct request *req)
         return;
     }
 
-    /* Read the message first. req->number is the seq in the path. */
     request_ask(req, MSG_QUERY_MESSAGE)->number = req->number;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, check_and_send_edit);

@@ -72,7 +72,6 @@ bool etag_matches_message(const struct request *req, const struct msg_message *m
 
 enum err etag_add_condition(const struct etag *etag, struct command_part *part, struct why *why)
 {
-    /* "If-Match: *" requires only that the channel has at least one message. */
     part->expects_message = etag->kind == ETAG_ANY;
     if (etag->kind != ETAG_EXACT)
         return OK;
@@ -100,8 +99,7 @@ enum err etag_parse_if_match(const struct request *req, struct etag *ret, struct
         return OK;
     }
 
-    /* A channel's ETag is "<last_seq>-<delete_version>" in hex, with the suffix -h if the channel is held. To validate
-     * the text, format an ETag from the parsed values: the two must be equal. */
+    /* To validate the text, format an ETag from the parsed values: the two must be equal. */
     if (text[0] == '"') {
         ret->last_seq = strtoull(text + 1, &end, 16);
         ret->delete_version = *end == '-' ? strtoull(end + 1, &end, 16) : 0;

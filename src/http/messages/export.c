@@ -74,8 +74,8 @@ static void write_totals(const struct export *export, struct buf *out)
     buf_append_string(out, "}\n");
 }
 
-/* The stream's callback, which runs whenever the client can take more data. Writes the next page, or the totals
- * after the last one. After an error it cuts the connection, so that the client notices. */
+/* Writes the next page, or the totals after the last one. After an error it cuts the connection, so that the client
+ * notices. */
 static enum stream_next write_next_part(struct request *req)
 {
     struct export *export = req->stream_state;
@@ -101,7 +101,7 @@ static enum stream_next write_next_part(struct request *req)
                                                             .max_bytes = PART_MAX_BYTES,
                                                             .lists_damaged = true}};
     enum err err = stream_query_read(req, &export->reader, &waits, &why);
-    if (waits) /* the server calls this function again when the page has been read */
+    if (waits)
         return STREAM_WAITS;
     if (request_lacks_memory(req))
         return STREAM_AGAIN;
@@ -135,7 +135,7 @@ static void begin_stream(struct request *req)
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     struct msg_channel channel = answer.channel;
     if (err == OK)
-        err = request_admit_reader(req, &why); /* fails if too many streams are open */
+        err = request_admit_reader(req, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -151,7 +151,6 @@ static void begin_stream(struct request *req)
 
     reply_set_applied_header(req, channel.applied_index);
 
-    /* Unless the client wants only local reads, another node may read the pages if this one cannot. */
     export->reader.may_forward = export->options.consistency != NODE_LOCAL;
     request_stream(req, MEDIA_NDJSON, write_next_part, export);
 }
@@ -163,10 +162,8 @@ void export_run(struct request *req)
     struct export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->next_seq_to_send = 1;
 
-    /* This only sets the query. read_options_start, below, starts the read. */
     request_ask(req, MSG_QUERY_CHANNEL);
 
-    /* Both ends are optional. The defaults are 1 and END_NOT_GIVEN (0), which exports up to the last message. */
     enum err err = read_options_parse(req, &export->options, &why);
     if (err == OK)
         err = query_number(&req->query, "start_seq", 1, HTTP_MAX_INTEGER, &export->next_seq_to_send, &why);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/changes, the feed, sends the messages, edits and deletes of all channels that match a filter. msg/feed.h
- * decides what to send for a slot; one answer is a "batch". One call of write_next_part writes a "part" of the stream.
- * This file decides which slots to read.
+ * decides what to send for a slot; one answer is a "batch". This file decides which slots to read.
  *
  * Nothing is queued for a client. When it can take more data, a "round" reads some of the slots that have changed,
  * with one linearizable READ each. So a message whose delete was acknowledged before the round is not sent, even by
@@ -133,7 +132,7 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
         buf_put_u8(out, '{');
     }
 
-    /* Add the members of the other two kinds. `forget` tells the client to drop whole channels. */
+    /* Add the members of the other two kinds. */
     if (event->kind == FEED_DELETE)
         write_delete(out, slot, event);
     else if (event->kind == FEED_FORGET)
@@ -225,9 +224,7 @@ static void add_read(struct request *req, struct feed *feed, uint32_t slot, uint
     call->read.queries = query;
     call->read.queries_count = 1;
 
-    /* Shorten the timeout, so that one unavailable slot does not hold up the others. There is one exception. If no slot
-     * at all answers in time while the cursor is validated, the validation is repeated with the request's full
-     * timeout. */
+    /* The second pass of check_slots has the request's full timeout. */
     bool keeps_full_timeout = max_items == VALIDATE_ONLY && feed->is_second_check_pass;
     if (!keeps_full_timeout)
         call->deadline_ms = clock_mono_ms() + read_timeout_ms(req, &feed->slots[slot]);
@@ -275,8 +272,7 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
         feed->is_cursor_event_outdated = true;
     feed_cursor_set(&feed->cursor, call->slot, &batch->next);
 
-    /* If a scan is under way, remember the type and id of the channel at which it continues. The cursor has only that
-     * channel's number, and knowing the name saves the next query some work. */
+    /* If a scan is under way, remember the type and id of the channel at which it continues. */
     if (batch->next.scan.phase != FEED_NO_SCAN) {
         feed->scan_channel_type = batch->next.scan_channel.type;
         feed->scan_channel_id_len = batch->next.scan_channel.id.len;
@@ -285,10 +281,7 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
     }
 
     /* Start the slot's state afresh, which also clears its failures. A slot that has caught up pauses briefly, so that
-     * new events are collected into one batch.
-     *
-     * One log entry can hold many messages, and a batch may end in the middle of them. sent_id is then the id of the
-     * message after which the next batch continues. call->answer is set only if another node did the read. */
+     * new events are collected into one batch. */
     *state = (struct streamed_slot){.sent_id = batch->next.sent_id,
                                     .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
                                     .periodic_read_ms = now_ms + PERIODIC_READ_MS,
@@ -486,15 +479,13 @@ static void wait_for_changes(struct request *req, struct feed *feed, uint64_t no
         if (!feed->cursor.slots[slot].is_included)
             continue;
 
-        /* A slot is paused after a failure, and briefly after catching up, so that new changes can gather. */
         if (now_ms < state->paused_until_ms) {
             wake_ms = MIN(wake_ms, state->paused_until_ms);
             continue;
         }
 
-        /* Even a slot without changes is read periodically, to notice if it has lost its leader. That read can be
-         * overdue here: only one slot can scan at a time, and a slot that waits to scan is not read. Sleep for at least
-         * GATHER_MS, so that an overdue read causes no busy loop. */
+        /* The periodic read can be overdue here: only one slot can scan at a time, and a slot that waits to scan is not
+         * read. Sleep for at least GATHER_MS, so that an overdue read causes no busy loop. */
         uint64_t next_read_ms = MAX(state->periodic_read_ms, now_ms + GATHER_MS);
         wake_ms = MIN(wake_ms, next_read_ms);
 
@@ -519,9 +510,8 @@ static bool is_in_round(const struct feed *feed)
     return feed->calls_count > 0;
 }
 
-/* Writes the next part of the stream. The HTTP server calls this function whenever the client can take more data. If
- * there is nothing to write, the function starts to wait, either for the READs of a new round or for a slot to change.
- * The server calls it again when the wait ends. */
+/* Writes the next part of the stream. If there is nothing to write, starts to wait, either for the READs of a new round
+ * or for a slot to change. */
 static enum stream_next write_next_part(struct request *req)
 {
     struct feed *feed = req->stream_state;
@@ -539,7 +529,7 @@ static enum stream_next write_next_part(struct request *req)
     uint64_t now_ms = clock_mono_ms();
     bool is_first_part = feed->cursor_written_ms == 0;
     if (is_first_part)
-        events_write_retry(req); /* tells a browser how soon to reconnect */
+        events_write_retry(req);
     if (is_first_part || now_ms >= cursor_due_ms(feed)) {
         write_cursor_event(req, feed);
         feed->is_cursor_event_outdated = false;
@@ -551,7 +541,6 @@ static enum stream_next write_next_part(struct request *req)
     if (is_in_round(feed) || request_lacks_memory(req))
         return STREAM_AGAIN; /* these batches had no events, but the round has more to read */
 
-    /* A round begins only if some slot needs a read. */
     begin_round(req, feed, now_ms);
     if (is_in_round(feed))
         request_wait_calls(req, feed->calls, feed->calls_count, /* next */ NULL);
@@ -748,13 +737,10 @@ static enum err read_query(struct request *req, struct feed *feed, struct why *w
     if (err != OK)
         return err;
 
-    /* Begin with a blank cursor. cursor.cluster is set to node_history: an id of the cluster, or 0 if this node has not
-     * joined one yet. */
     feed->cursor = feed_cursor_new(node_history(node), feed->filter, node_slot_count(node), &req->arena);
     if (feed->cursor.cluster == 0)
         return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
 
-    /* Fill the cursor from the request: where the client wants to begin, and which slots it wants. */
     err = read_start(req, feed, why);
     return err == OK ? choose_slots(req, &feed->cursor, why) : err;
 }
@@ -766,7 +752,7 @@ void feed_run(struct request *req)
     struct feed *feed = req->state = arena_zero(&req->arena, sizeof(*feed));
     enum err err = read_query(req, feed, &why);
     if (err == OK)
-        err = request_admit_reader(req, &why); /* fails if too many streams are open */
+        err = request_admit_reader(req, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

@@ -2,9 +2,7 @@
 /* /v1/admin/holds: lists, sets and lifts legal holds (base/hold.h), which msg/apply/holds.c enforces. A hold never
  * changes, because a narrower filter would lift a part of it.
  *
- * Holds are stored together with the retention rules. Slot 0 has the authoritative list, whose revision rises with each
- * change, and the other slots have copies (rules_update.h). Each request first reads that list into update.all, and
- * then runs its handler update.decide. After a change, update.done runs when all slots have the copy. */
+ * Holds are stored together with the retention rules (rules_update.h). */
 #include <string.h>
 
 #include "http/messages/handlers.h"
@@ -86,12 +84,11 @@ static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot};
 }
 
-/* The reply to a GET says for each hold whether all slots have it. For that, a slot scan calls this function with each
- * slot's copy of the list, to find the oldest revision. A slot that cannot be read is only noted, and does not fail the
- * request. */
+/* Called with each slot's copy of the list, to find the oldest revision. A slot that cannot be read is only noted, and
+ * does not fail the request. */
 static enum err track_oldest_revision(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct holds_state *state = (struct holds_state *)scan; /* the state begins with the scan */
+    struct holds_state *state = (struct holds_state *)scan;
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
     if (slot_scan_call(scan)->err == OK && slot_scan_answer(req, scan, &arena, &answer, why) == OK)
@@ -124,8 +121,8 @@ static void reply_list(struct request *req)
     close_object_and_reply(req);
 }
 
-/* Continues a GET after the holds were read from slot 0. The reply says for each hold whether it has reached all slots.
- * So this asks every slot for the revision of its copy, and then replies. */
+/* Continues a GET after the holds were read from slot 0. Asks every slot for the revision of its copy, and then
+ * replies. */
 static void read_revisions(struct request *req)
 {
     struct holds_state *state = req->state;
@@ -136,7 +133,7 @@ static void read_revisions(struct request *req)
     }
 
     start_scan(req, (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
-                                       .items_left = 1, /* never decreases, so every slot is visited */
+                                       .items_left = 1,
                                        .build_query = ask_revision,
                                        .visit = track_oldest_revision,
                                        .finish = reply_list,
@@ -164,13 +161,11 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
                                            .prefix = hold->channel_id.len > 0 ? hold->channel_id : hold->channel_prefix,
                                            .limit = limit}};
 
-    /* Only the current slot can have been read in part. Later slots are asked in advance, from their beginning. */
     if (slot == scan->slot)
         ret->channels.after = state->last_read;
 }
 
-/* The dry run of a PUT reads each slot's channels page by page, to count what the new hold would protect. This function
- * adds the matching channels of one page, `found`, to the counts, and notes where the next page begins. */
+/* Adds the matching channels of one page, `found`, to the counts, and notes where the next page begins. */
 static void add_covered_channels(struct holds_state *state, const struct msg_channels *found)
 {
     struct selection filter = hold_filter(&state->hold);
@@ -183,8 +178,7 @@ static void add_covered_channels(struct holds_state *state, const struct msg_cha
         state->bytes += channel->bytes;
     }
 
-    /* If the slot has more channels, the scan asks it again, for those after this page's last one. That channel's id is
-     * copied, because the caller frees the page. */
+    /* The last channel's id is copied, because the caller frees the page. */
     state->update.scan.has_more_items = found->more;
     state->last_read = (struct channel){0};
     if (found->more) {
@@ -202,7 +196,7 @@ static enum err count_slot_channels(struct request *req, struct slot_scan *scan,
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        add_covered_channels((struct holds_state *)scan, &answer.channels); /* the state begins with the scan */
+        add_covered_channels((struct holds_state *)scan, &answer.channels);
     arena_done(&arena);
     return err;
 }
@@ -394,8 +388,7 @@ static void lift_hold(struct request *req)
     }
 }
 
-/* Ends a DELETE, once no slot has the hold any more. Replies with the hold that was lifted. If the hold did not exist,
- * lift_hold has left state->hold empty, and the reply is 404. */
+/* Ends a DELETE, once no slot has the hold any more. Replies with the hold that was lifted. */
 static void reply_after_lift(struct request *req)
 {
     const struct holds_state *state = req->state;

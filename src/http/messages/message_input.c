@@ -37,7 +37,6 @@ static enum err fail_must_be(struct request *req, struct message_input *item, co
     return why_set(item->why, ERR_BAD_PARAMETER, "'%s' must be %s", name, wanted);
 }
 
-/* Stores a copy of why in item as its error, and returns that error. */
 static enum err fail_with_why(struct request *req, struct message_input *item, const struct why *why)
 {
     item->why = arena_alloc(&req->arena, sizeof(*item->why));
@@ -121,8 +120,8 @@ static enum err read_encoding(struct request *req, struct message_input *item, c
     return OK;
 }
 
-/* Sets the item's payload from its text in JSON or base64. The payload is no longer than the text, and overwrites it, so
- * that a batch needs no further copy of its body. */
+/* Sets the item's payload from its text in JSON or base64. The payload is no longer than the text, and overwrites it,
+ * so that a batch needs no further copy of its body. */
 static enum err decode_payload(struct request *req, struct message_input *item, struct bytes text)
 {
     struct arena *scratch = request_scratch(req);
@@ -162,7 +161,6 @@ static enum err read_payload(struct request *req, struct message_input *item, co
     return err == OK ? check_payload_size(req, item) : err;
 }
 
-/* Reads the optional member expected_last_seq. */
 static enum err read_expected_last_seq(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *value = json_fields_find(object, "expected_last_seq");
@@ -515,7 +513,6 @@ void message_input_write_result(struct buf *buf, const struct message_input *ite
     at = digits_put(at, result->timestamp_ms);
     at = result->duplicate ? LITERAL_PUT(at, ",\"duplicate\":true") : LITERAL_PUT(at, ",\"duplicate\":false");
 
-    /* A retry can find that the message of the first try has been deleted since. */
     if (result->deleted)
         at = LITERAL_PUT(at, ",\"is_deleted\":true");
     at = LITERAL_PUT(at, ",\"slot\":");

@@ -39,8 +39,7 @@ struct page_state {
 
 /* The meaning of cursor.numbers: the seq at which the next page begins, and the bounds of the request's range. */
 enum { CURSOR_NEXT, CURSOR_FROM, CURSOR_TO, CURSOR_SINCE, CURSOR_UNTIL, CURSOR_FLAGS };
-/* Flags in CURSOR_FLAGS. With either flag, the next page has the seqs from CURSOR_NEXT downwards. With CURSOR_NEWEST,
- * the messages within each page are still in ascending order. */
+/* Flags in CURSOR_FLAGS. read_cursor has an example. */
 enum { CURSOR_DESCENDING = 1, CURSOR_NEWEST = 2 };
 
 #define ETAG_SEED 0x4c50414745000001ull /* seed of the hash in a page's ETag */
@@ -57,7 +56,6 @@ static enum err read_order(struct request *req, bool *ret_descending, struct why
     return OK;
 }
 
-/* Returns an error if the query has both parameters. */
 static enum err refuse_both(const struct query *query, const char *a, const char *b, struct why *why)
 {
     if (query_has(query, a) && query_has(query, b))
@@ -191,8 +189,8 @@ static uint64_t cursor_scope_of(const struct request *req, const struct page_sta
     return cursor_scope(state->has_client_msg_no ? "client_msg_no" : "messages", req->channel, state->client_msg_no);
 }
 
-/* A client asks for the next page with the parameter `cursor`. If the request has one, restores from it what
- * write_cursor saved: the range, the order, the next seq, and the previous page's position (as text in cursor.name). */
+/* If the request has a cursor, restores from it what write_cursor saved: the range, the order, the next seq, and the
+ * previous page's position (as text in cursor.name). */
 static enum err read_cursor(struct request *req, struct page_state *state, struct why *why)
 {
     struct bytes text;
@@ -267,9 +265,8 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* Mixes the edits of a page's messages into the hash for its ETag, so that an edit changes the ETag. The number of
- * edits alone would not do: restoring a backup can undo an edit, and the next edit then brings the count back to the
- * same number. So the time of the last edit is hashed too. */
+/* Mixes the edits of a page's messages into the hash for its ETag, so that an edit changes the ETag. The time of the
+ * last edit is hashed too, for the reason given in etag.c. */
 static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -394,7 +391,7 @@ static void add_page_query(struct request *req, const struct page_state *state)
         return;
 
     query->page = state->query;
-    query->page.lists_damaged = true; /* an unreadable message is reported, and does not fail the page */
+    query->page.lists_damaged = true;
     /* A range like after_seq=5&before_seq=6 selects nothing, but the reply still needs the channel's first and last
      * seq. To get those, ask for the highest possible seq, where there is no message. */
     if (state->is_empty_range)
@@ -517,7 +514,6 @@ static void continue_after_read(struct request *req)
         return;
     }
 
-    /* A search that has found nothing so far may look further. This function then runs again. */
     if (continue_search(req, state, &page))
         return;
 
@@ -542,7 +538,6 @@ void messages_run(struct request *req)
         return;
     }
 
-    /* A large page or a search may take long, so it must not run on the event loop. */
     req->is_long =
         state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS || state->has_client_msg_no;
     add_page_query(req, state);
@@ -593,8 +588,7 @@ static void reply_message(struct request *req)
         return;
 
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
-    /* Tell the client how fresh the result is, also after an error. If the answer does not know the log index at which
-     * it was read, use that of the READ. */
+    /* If the answer does not know the log index at which it was read, use that of the READ. */
     reply_set_applied_header(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         reply_message_error(req, err, &why, answer.delete_index);

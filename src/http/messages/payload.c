@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes messages as JSON (payload.h). Every read uses this, so for speed, fixed text and numbers go directly into
- * reserved space of the buffer: LITERAL_PUT and digits_put write at a pointer, and return the end of what they
- * wrote. */
+ * reserved space of the buffer. */
 #include "http/messages/payload.h"
 
 #include "text/base64.h"

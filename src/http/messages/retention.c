@@ -67,13 +67,12 @@ static void reply_limits(struct request *req, const struct limits_request *state
 }
 
 /* ---- GET -------------------------------------------------------------------------------------------- */
-/* Continues a GET after the channel's state was read. */
 static void reply_stored_limits(struct request *req)
 {
     struct limits_request *state = req->state;
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
-        return; /* the read has failed, and the client has been sent the error */
+        return;
     state->limits.max_age_ms = channel.retention_max_age_ms;
     state->limits.max_messages = channel.retention_max_messages;
     state->limits.max_bytes = channel.retention_max_bytes;
@@ -84,7 +83,7 @@ void retention_get_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct limits_request *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    request_ask(req, MSG_QUERY_CHANNEL); /* only adds the query; read_options_start starts the read */
+    request_ask(req, MSG_QUERY_CHANNEL);
     enum err err = read_options_parse(req, &state->options, &why);
     if (err != OK)
         reply_problem(req, err, &why);
@@ -93,7 +92,6 @@ void retention_get_run(struct request *req)
 }
 
 /* ---- PUT and DELETE ------------------------------------------------------------------------------------ */
-/* Runs when the command that sets or removes the limits has ended. */
 static void reply_after_command(struct request *req)
 {
     const struct limits_request *state = req->state;
@@ -203,7 +201,7 @@ static void remove_limits(struct request *req)
     const struct limits_request *state = req->state;
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
-        return; /* the read has failed, and the client has been sent the error */
+        return;
     if (channel.retention_max_age_ms == 0 && channel.retention_max_messages == 0 && channel.retention_max_bytes == 0)
         reply_limits(req, state, /* dry_run_counts */ NULL);
     else

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The HTTP handlers of /v1/retention, which show, set and remove retention rules.
- *
- * Slot 0 has the authoritative list of rules, and the other slots have copies (rules_update.h). So a request has up to
- * three steps: read the list from slot 0; show or change it; after a change, reply once all slots have a copy.
+/* The HTTP handlers of /v1/retention, which show, set and remove retention rules (rules_update.h).
  *
  * A caller sees only the rules whose channels its token covers. */
 #include "http/messages/handlers.h"
@@ -178,7 +175,6 @@ static enum err check_permission(struct request *req, const struct retention_rul
     if (state->is_delete)
         return OK;
 
-    /* A PUT adds a new rule, or replaces the old one. */
     if (old == NULL)
         return check_room_for_rule(req, &state->update.all, why);
     if (!is_visible)
@@ -227,7 +223,7 @@ static void put_or_delete_rule(struct request *req)
         rules_update_dry_run(req, &(struct msg_rules_query){.tries_rule = true, .rule = state->rule}, reply_dry_run);
     } else {
         change_list(req, state, at, /* removes_old */ exists);
-        rules_update_propose(req); /* stores the list; the reply follows once all slots have a copy */
+        rules_update_propose(req);
     }
 }
 

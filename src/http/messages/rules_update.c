@@ -77,8 +77,6 @@ void rules_update_propose(struct request *req)
     update->all.revision++;
     const struct command command = {.kind = COMMAND_RULES, .rules.rules = update->all};
 
-    /* Every other slot will need a copy of this command. Reserve the memory for those now, so that a busy server
-     * refuses the request before slot 0 has changed. */
     struct why why = {.err = OK};
     enum err err = slot_commands_reserve(req, &command, &why);
     if (err != OK) {
@@ -100,18 +98,17 @@ static void build_count_query(struct slot_scan *scan, uint32_t slot, uint32_t li
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot, .rules = update->query};
 
     /* A large slot takes several queries, so the slot that is being counted (scan->slot) continues where its previous
-     * answer stopped. The scan also prepares queries for later slots in advance. Those start at the beginning. */
+     * answer stopped. */
     if (slot == scan->slot) {
         ret->rules.after = update->counted.next;
         ret->rules.ttl_sort_key = update->counted.ttl_sort_key;
     }
 }
 
-/* In a dry run, each slot counts what the change would delete, in one or more answers. This callback of the slot scan
- * adds one answer to the sums in update->counted. */
+/* Adds one answer of a slot to the sums in update->counted. */
 static enum err add_count(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct rules_update *update = (struct rules_update *)scan; /* scan is its first member */
+    struct rules_update *update = (struct rules_update *)scan;
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
@@ -141,7 +138,7 @@ void rules_update_dry_run(struct request *req, const struct msg_rules_query *que
     update->query = *query;
     update->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                       .consistency = NODE_LINEARIZABLE,
-                                      .items_left = 1, /* never decreases, so every slot is visited */
+                                      .items_left = 1,
                                       .build_query = build_count_query,
                                       .visit = add_count,
                                       .finish = next,

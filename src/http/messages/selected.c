@@ -41,8 +41,8 @@ static void build_count_query(struct slot_scan *scan, uint32_t slot, uint32_t li
     *ret = (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = slot, .selected = state->walk.query};
     ret->selected.slot = slot;
 
-    /* A large slot takes several queries, so walk.query has the channel and seq at which scan->slot continues. The scan
-     * also prepares queries for later slots in advance. Those must start at the beginning. */
+    /* A large slot takes several queries, so walk.query has the channel and seq at which scan->slot continues. Later
+     * slots start at the beginning. */
     if (slot != scan->slot) {
         ret->selected.next = (struct channel){0};
         ret->selected.next_seq = 0;
@@ -68,11 +68,10 @@ static void count_channel(struct request *req, struct count_state *state, const 
     state->bytes += found->bytes;
 }
 
-/* Each slot reports the messages that match the selector, by channel, in one or more answers. This callback of the slot
- * scan adds one answer to the counts. */
+/* Adds one answer of a slot to the counts. */
 static enum err add_counts(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct count_state *state = (struct count_state *)scan; /* scan is its first member */
+    struct count_state *state = (struct count_state *)scan;
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
@@ -83,7 +82,6 @@ static enum err add_counts(struct request *req, struct slot_scan *scan, struct w
         state->held_empty_channels += found->held_empty_channels;
         state->is_user_blocked |= found->is_blocked;
 
-        /* If the slot has more, the scan asks it again, with a query that continues after this answer. */
         scan->has_more_items = found->more;
         selection_walk_advance(&state->walk, found);
     }
@@ -137,7 +135,7 @@ static void prepare_count(struct request *req, struct count_state *state, const 
 {
     state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
-                                     .items_left = 1, /* never decreases, so every slot is visited */
+                                     .items_left = 1,
                                      .build_query = build_count_query,
                                      .visit = add_counts,
                                      .finish = reply_counts,
@@ -225,8 +223,6 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
     if (err != OK)
         return err;
 
-    /* A client chooses the salt itself so that a retry of its request gets the same job id. That works only if "before"
-     * is an absolute time, not one like "-30d", so accept_client_salt checks both values. */
     const struct jvalue *salt = jvalue_find(body, "salt");
     if (salt == NULL)
         return OK;
@@ -243,8 +239,6 @@ static void reply_job_begun(struct request *req, bool is_repeated)
     jwrite_member_text(&req->out, "id", req->job);
     jwrite_member_text(&req->out, "salt", deletion->salt);
     jwrite_member_bool(&req->out, "repeated", is_repeated);
-    /* "purged_everywhere" says whether the messages' bytes are gone from the files of all nodes. For a new job it is
-     * false. For a repeated request it is null (unknown), because the job may have finished meanwhile. */
     delete_reply_write_purged(&req->out, /* is_new */ !is_repeated);
 
     /* Only the reply to an erasure has the count. It is null if counting took too long or a slot failed. */
@@ -275,8 +269,7 @@ static void complete_job_command(struct request *req, const char *salt, struct c
     (void)snprintf(req->job, sizeof(req->job), DELETE_JOBS_PREFIX "%.*s", DELETE_JOBS_DIGITS, (const char *)hash.data);
     job->job = bytes_of_string(req->job);
 
-    /* The caller's token may be limited to channels with a certain prefix. The job keeps that prefix, which still shows
-     * which channels the job cannot have touched after the names are dropped. The prefix is not part of the id. */
+    /* The token's prefix is not part of the id. */
     access_set_token_prefix(req, &job->selection);
 }
 
@@ -309,11 +302,7 @@ static void begin_job(struct request *req)
     }
     complete_job_command(req, deletion->salt, &deletion->command);
 
-    /* A job's status shows whether the consumers that follow its channels have confirmed the deletes. It finds them by
-     * the channel id or prefix in the selector.
-     *
-     * Some jobs drop that id or prefix when they end, because it can be personal data. Such a job must record
-     * beforehand which consumers it does not concern, so the consumers are read first. */
+    /* A job that drops its channel names at its end must first record which consumers it does not concern. */
     if (selection_loses_channel_names(&deletion->command.delete_job.selection))
         confirmations_read_consumers(req, exclude_consumers_and_begin);
     else
@@ -349,7 +338,7 @@ static void count_and_begin(struct request *req, struct deletion *deletion)
 }
 
 /* Handles POST /v1/messages:delete. Builds the command that begins the delete job, and sends it to all slots. A dry run
- * only counts the matching messages. An erasure counts them before it begins, because its reply has that number. */
+ * only counts the matching messages. */
 void selector_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -362,7 +351,6 @@ void selector_delete_run(struct request *req)
     job->job = bytes_of_string(DELETE_JOBS_PREFIX);
 
     enum err err = read_body(req, job, &deletion->dry_run, &why);
-    /* Record who has ordered the job. The name of the caller's token overrides an operator in the body. */
     access_set_operator(req, &job->origin);
     if (err == OK && job->blocks && !access_is_unlimited(req))
         err =

@@ -134,7 +134,7 @@ static enum err export_next_messages(struct request *req, struct selected_export
     return OK;
 }
 
-/* Logs the error, and returns STREAM_BREAKS, which cuts the connection so that the client notices. */
+/* Logs the error, and returns STREAM_BREAKS. */
 static enum stream_next break_stream(const struct request *req, enum err err, const char *why)
 {
     log_every(/* ms */ 100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
@@ -142,8 +142,7 @@ static enum stream_next break_stream(const struct request *req, enum err err, co
     return STREAM_BREAKS;
 }
 
-/* The stream's callback, which runs whenever the client can take more data. Confirms the next slots, or writes the
- * next messages, or the totals after the last slot. */
+/* Confirms the next slots, or writes the next messages, or the totals after the last slot. */
 static enum stream_next write_next_part(struct request *req)
 {
     struct selected_export *export = req->stream_state;
@@ -194,7 +193,7 @@ static void begin_stream(struct request *req)
         return;
     }
 
-    enum err err = request_admit_reader(req, &why); /* fails if too many streams and long polls are open */
+    enum err err = request_admit_reader(req, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -232,7 +231,7 @@ static void start_export(struct request *req, const struct selection *selection)
     struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->slots_count = node_slot_count(http_node(req->http));
     export->confirm_calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->confirm_calls));
-    export->slot_reader.may_forward = true;     /* another node reads a slot that this one cannot read */
+    export->slot_reader.may_forward = true;
     export->slot_reader.is_linearizable = true; /* that node must confirm the slot too */
 
     export->walk.query.selection = *selection;

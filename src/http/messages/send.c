@@ -92,7 +92,6 @@ static enum err read_item(struct request *req, struct message_input *item, struc
                            (int)name.len, (const char *)name.data);
     }
 
-    /* Only the members of the outermost object are needed as parsed values. */
     const struct jvalue *value = NULL;
     enum err err = jvalue_parse(req->body, /* node_depth */ 1, &req->arena, &value, why);
     if (err == OK && value->kind == JVALUE_ARRAY)

@@ -2,9 +2,9 @@
 /* POST /v1/channels:sync lets a client catch up on many channels with one request. The client says how much of each
  * channel it already knows, and gets the messages, deletes and edits since then (msg/changes.h).
  *
- * The requested channels of one slot form a "group" (struct synced_slot, not a Raft group). They share one
- * linearizable read and one query. A channel with a bad position, without access, or in an unavailable slot gets an
- * error; the others get their changes.
+ * The requested channels of one slot form a "group" (struct synced_slot). They share one linearizable read and one
+ * query. A channel with a bad position, without access, or in an unavailable slot gets an error; the others get their
+ * changes.
  *
  * With `wait`, an empty reply is held back until something changes. The first read has already shown everything that
  * was acknowledged before the request. So later reads ("passes") cover only the slots that have changed. A pass
@@ -196,7 +196,6 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
 {
     const struct jvalue *body;
 
-    /* Build the JSON tree three levels deep: the array "channels", its items, and their members. */
     enum err err = jvalue_parse(req->body, /* node_depth */ 3, parse_arena, &body, why);
     if (err != OK)
         return err;
@@ -510,8 +509,7 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     struct why why = {.err = OK};
     uint32_t count = 0;
 
-    /* request_admit_reader counts the request towards the limit on long polls and streams, and sets req->is_reader. A
-     * request can wait several times, but must be counted only once. */
+    /* A request can wait several times, but must be counted only once. */
     if (!req->is_reader && request_admit_reader(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;
@@ -549,14 +547,12 @@ static void run_pass(struct request *req)
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
 
-    /* The client's access may have been revoked during a wait. req->is_reader marks a request as a long poll, and is
-     * set when its first wait begins. */
+    /* The client's access may have been revoked during a wait. */
     bool has_waited = req->is_reader;
     if (has_waited)
         check_access_again(req, sync);
 
-    /* If a channel has an error, shorten the wait to ERROR_WAIT_MS from the start of the request. Replying at once
-     * would put a client that polls again immediately into a busy loop. */
+    /* If a channel has an error, shorten the wait to ERROR_WAIT_MS from the start of the request. */
     if (has_any_error(sync))
         sync->wait_end_ms = MIN(sync->wait_end_ms, req->started_us / 1000 + ERROR_WAIT_MS);
 
@@ -589,7 +585,7 @@ void sync_run(struct request *req)
         return;
     }
 
-    req->is_long = true; /* a pass may wait for the disk, so keep it off the event loop */
+    req->is_long = true;
 
     /* If the request has no valid channel, no READ is started, and nothing else would call run_pass. */
     if (!start_reads(req, sync, /* is_first_pass */ true))

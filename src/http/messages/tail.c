@@ -8,8 +8,7 @@
  * The id of an event is the position after it. Any node can continue from there as soon as it has applied that log
  * index. If this node cannot read its own store, another node runs the reads (stream_query.h).
  *
- * A position with the history 0 is empty. A `head` event reports the channel's first and last seq, and keeps the stream
- * alive. */
+ * A `head` event reports the channel's first and last seq, and keeps the stream alive. */
 #include <inttypes.h>
 
 #include "http/messages/delete_reply.h"
@@ -97,8 +96,7 @@ static void write_change_events(struct request *req, const struct tail_stream *t
         event_end(req);
     }
 
-    /* Deletes: first the deleted ranges of seqs that none of change->records describes, and then the records. Each
-     * record gets an id of its own: the position before_records, but with the record's log index. */
+    /* Deletes: first the deleted ranges of seqs that none of change->records describes, and then the records. */
     for (uint32_t i = 0; i < change->deleted_count; i++) {
         bool is_last = i + 1 == change->deleted_count;
         write_range_event(req, change->deleted[i], is_last ? before_records : before_edits);
@@ -143,8 +141,7 @@ static struct msg_changes_query changes_query_of(struct request *req, const stru
                                       .max_bytes = PART_MAX_BYTES};
 }
 
-/* The stream's callback, which runs whenever the client can take more data. Writes the changes since the stream's
- * position, or waits if there are none. */
+/* Writes the changes since the stream's position, or waits if there are none. */
 static enum stream_next write_next_part(struct request *req)
 {
     struct tail_stream *tail = req->stream_state;
@@ -174,7 +171,6 @@ static enum stream_next write_next_part(struct request *req)
     if (changes->items[0].err != OK)
         return STREAM_ENDS;
 
-    /* head_due_ms is 0 only in the stream's first part, which tells the client how soon to reconnect after a break. */
     if (tail->head_due_ms == 0)
         events_write_retry(req);
     write_change_events(req, tail, &changes->items[0]);
@@ -187,16 +183,14 @@ static enum stream_next write_next_part(struct request *req)
         write_head_event(req, tail, &reads->answers[HEAD_QUERY].channel);
     }
 
-    /* If the answer could not hold all changes, the client is behind, and the next read may need the disk. is_long
-     * moves the next call of this function off the event loop. */
+    /* If the answer could not hold all changes, the client is behind, and the next read may need the disk. */
     req->is_long = changes->items[0].more;
     if (req->out.len > 0)
         return STREAM_WROTE;
     if (changes->items[0].more)
         return STREAM_AGAIN;
 
-    /* The client has everything. Sleep until the channel changes or the next `head` event is due. A stream needs no
-     * next handler, because this function is called again. */
+    /* The client has everything. Sleep until the channel changes or the next `head` event is due. */
     request_wait_applied(req, changes->applied_index, tail->head_due_ms, /* next */ NULL);
     return STREAM_WAITS;
 }
@@ -233,7 +227,7 @@ static void begin_stream(struct request *req)
     if (err == OK)
         err = check_or_set_start_position(req, tail, &answer, &why);
     if (err == OK)
-        err = request_admit_reader(req, &why); /* fails if too many streams and long polls are open */
+        err = request_admit_reader(req, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -285,7 +279,7 @@ void tail_run(struct request *req)
     tail->has_after_seq = query_has(&req->query, "after_seq");
 
     enum err err = read_options_parse(req, &tail->options, &why);
-    tail->reads.may_forward = tail->options.consistency != NODE_LOCAL; /* another node may run the reads */
+    tail->reads.may_forward = tail->options.consistency != NODE_LOCAL;
     if (err == OK)
         err = query_number(&req->query, "after_seq", 0, HTTP_MAX_INTEGER - 1, &tail->after_seq, &why);
     if (err == OK)
@@ -296,8 +290,7 @@ void tail_run(struct request *req)
     }
 
     /* The first read only prepares the stream. If the client gave a position, a small query for changes validates it.
-     * Otherwise the channel's state is read, to build a position from it. request_ask only sets the query, and
-     * read_options_start starts the read. */
+     * Otherwise the channel's state is read, to build a position from it. */
     bool has_position = tail->reader.position.history != 0;
     if (has_position)
         request_ask(req, MSG_QUERY_CHANGES)->changes = changes_query_of(req, tail, /* limit */ 1);

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the token of a request against the roles of its route and against its channels (access.h). Also writes the
- * audit log and the access log. */
+/* Checks the tokens of requests, and writes the audit log and the access log. */
 #include "http/request/access.h"
 
 #include <inttypes.h>
@@ -245,6 +244,8 @@ void access_set_token_prefix(const struct request *req, struct selection *select
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
     const struct token_grant *grant =
         find_grant(req, req->route->access, type_filter_get(selection->channel_type), prefix);
+
+    /* A prefix that equals the selected channel id would preserve that name after the job has erased it. */
     if (grant != NULL && grant->is_limited && !bytes_is_equal(grant->prefix, selection->channel_id))
         selection->token_prefix = grant->prefix;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Authentication and authorization. The route table states which roles allow a route, and where the
- * route names its channel. Without a tokens file, every request is allowed. Thread: the request's. */
+/* Authentication and authorization. The route table states which roles allow a route, and where the route names its
+ * channel. Without a tokens file, every request is allowed. Thread: the request's. */
 #ifndef HTTP_ACCESS_H
 #define HTTP_ACCESS_H
 
@@ -12,13 +12,13 @@
 #include "http/request/tokens.h"
 #include "sys/thread.h"
 
-/* Flags of a route, combined with its roles (tokens.h). A route without a channel in its path concerns all channels, so
- * it refuses limited tokens, unless ACCESS_NO_CHANNEL or ACCESS_IN_BODY is set. */
+/* Flags of a route, combined with its roles. A route without a channel in its path concerns all channels, so it refuses
+ * limited tokens, unless ACCESS_NO_CHANNEL or ACCESS_IN_BODY is set. */
 enum {
     ACCESS_OPEN = 32,       /* allowed without a token: health and public information */
     ACCESS_NO_CHANNEL = 64, /* the reply does not depend on channels */
     ACCESS_IN_BODY = 128,   /* the handler checks the channels, with the functions below */
-    ACCESS_ANY_HOST = 256   /* exempt from the Host check (browser.h): health checks and static files */
+    ACCESS_ANY_HOST = 256   /* exempt from the Host check (server/browser.h): health checks and static files */
 };
 
 /* The tokens in use. */
@@ -53,21 +53,16 @@ MUST_USE enum err access_check_channel_role(struct request *req, unsigned role, 
  * Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_member(struct request *req, struct channel channel, const char *member, unsigned role,
                                       struct why *why);
-/* Checks that one of the caller's grants (tokens.h) covers all channels that the selection can match.
- * Errors: ERR_FORBIDDEN */
+/* Checks that one of the caller's grants covers all channels that the selection can match. Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
 /* For a delete job that a limited token starts: sets selection->token_prefix to the channel prefix of the grant that
- * covers the selection.
- *
- * A job reports whether the consumers of its channels have seen its deletes. When the job ends, it erases the channel
- * names in its selection. The token's prefix remains, and still tells which consumers are not concerned. A prefix that
- * equals the selected channel id would preserve that name, so it is not set. */
+ * covers the selection. */
 void access_set_token_prefix(const struct request *req, struct selection *selection);
-/* Sets the operator of a delete to the name of the caller's token, if there is one. That overrides an operator named in
+/* Sets the field `operator` of a delete to the name of the caller's token, if there is one. That overrides a name in
  * the request, which cannot be trusted. */
 void access_set_operator(const struct request *req, struct delete_origin *origin);
-/* Returns the roles (tokens.h) of the request's token, whatever the route; 0 if it has no valid token. The node must
- * have a tokens file. */
+/* Returns the roles of the request's token, whatever the route; 0 if it has no valid token. The node must have a tokens
+ * file. */
 unsigned access_token_roles(struct request *req);
 /* Returns whether the caller has this role for all channels. */
 bool access_has_role_everywhere(const struct request *req, unsigned role);
@@ -79,10 +74,10 @@ MUST_USE enum err access_check_again(struct request *req, struct why *why);
 /* Returns whether the tokens were replaced since the request was checked. */
 bool access_is_outdated(const struct request *req);
 /* Call this when a request has ended. Writes one line to the audit log for each delete and each admin request, whatever
- * its result. Admin requests that only read are logged only if they were denied, or with the option `audit_reads`. A
- * denied request of any route also causes a rate-limited warning. remote is the client's address. */
+ * its result. Admin requests that only read are logged only if they were denied, or with the option `log.audit_reads`.
+ * A denied request of any route also causes a rate-limited warning. remote is the client's address. */
 void access_audit(const struct request *req, const char *remote);
-/* Writes one line to the access log for a request that has ended, if the option `log_access` is set. remote is the
+/* Writes one line to the access log for a request that has ended, if the option `log.access` is set. remote is the
  * client's address. */
 void access_log(const struct request *req, const char *remote, uint64_t now_us);
 

@@ -41,8 +41,8 @@ static bool decode_valid_statement(struct request *req, const struct node_call *
     statement->removed = issuing->cluster.removed;
     statement->removed_count = issuing->cluster.removed_count;
 
-    /* A well-formed statement covers at least one slot, and has exactly one subject: a delete job, which spans many
-     * channels, or a single delete. */
+    /* A well-formed statement covers at least one slot, and has exactly one subject: a delete job or a single
+     * delete. */
     bool is_about_job = statement->job != NULL;
     bool is_about_delete = issuing->record != NULL;
     bool has_one_subject = is_about_job != is_about_delete;
@@ -86,8 +86,7 @@ static enum err write_certificate(struct request *req, struct arena *arena, stru
     if (err != OK)
         return err;
 
-    /* The verification also checks that enough nodes have signed. The parsed certificate that it returns is not
-     * needed. */
+    /* The verification also checks that enough nodes have signed. */
     return certificate_verify(buf_bytes(&req->out), arena, /* ret */ &(struct certificate){0}, why);
 }
 
@@ -122,8 +121,6 @@ static void ask_nodes(struct request *req)
 
     for (uint32_t i = 0; i < issuing->cluster.peers_count; i++) {
         struct node_call *call = &issuing->calls[i];
-        /* NODE_CALL_JOB sends a question to the node job.node, and ignores the slot. The question ATTEST asks that node
-         * to sign for the delete or delete job whose id is req->name. */
         request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
         call->job.node = issuing->cluster.peers[i].id;
         call->command = node_job_ask_encode(NODE_JOB_ASK_ATTEST, req->name);

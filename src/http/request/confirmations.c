@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out which consumers have confirmed a delete or a delete job (confirmations.h).
- *
- * A consumer has confirmed a delete once its stored cursor has reached the log index of the delete. Slot 0 stores all
+/* A consumer has confirmed a delete once its stored cursor has reached the log index of the delete. Slot 0 stores all
  * consumers. */
 #include "http/request/confirmations.h"
 
@@ -28,13 +26,13 @@ void confirmations_read_consumers(struct request *req, request_handler *next)
 
     /* Without is_long, the event loop would load the answer into the request's arena, which is freed only when the
      * request ends. The list of consumers is large, and repeated reads would pile up there. With is_long, `next` runs
-     * on a worker thread and loads the list itself, so it can use a temporary arena. */
+     * on a disk-read thread and loads the list itself, so it can use a temporary arena. */
     req->is_long = true;
     request_wait_calls(req, &req->call, 1, next);
 }
 
-/* Returns whether the consumer has confirmed the deletes in all their slots. history is the id from node_history; a
- * cursor from before a restore confirms nothing. */
+/* Returns whether the consumer has confirmed the deletes in all their slots. A cursor from before a restore confirms
+ * nothing. */
 static bool has_confirmed(const struct consumer *consumer, uint64_t history, const struct confirmable *deletes)
 {
     for (uint32_t i = 0; i < deletes->slots_count; i++)
@@ -50,7 +48,6 @@ static void fill_confirmations(struct request *req, const struct consumers *cons
                                const struct confirmable *deletes, struct confirmations *ret)
 {
     ret->is_known = true;
-    /* A delete job that may still delete more messages never counts as confirmed, even if no consumer is listed. */
     ret->is_confirmed = !deletes->is_incomplete;
 
     for (uint32_t i = 0; i < consumers->count; i++) {
@@ -62,7 +59,6 @@ static void fill_confirmations(struct request *req, const struct consumers *cons
         struct confirmation *item = &ret->items[ret->count++];
         memcpy(item->name, consumer->name.data, consumer->name.len);
         item->is_confirmed = has_confirmed(consumer, node_history(http_node(req->http)), deletes);
-        /* The caller may see a consumer only if its token has access to the channels that the consumer follows. */
         item->is_visible = access_check_selection(req, &filter, NULL) == OK;
         ret->is_confirmed &= item->is_confirmed;
     }

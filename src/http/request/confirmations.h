@@ -36,10 +36,8 @@ void confirmations_read_consumers(struct request *req, request_handler *next);
  * Errors: those of the read of slot 0. *ret is valid even then, with is_known false */
 enum err confirmations_compute(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
                                struct why *why);
-/* For a delete job that begins: sets selection->foreign_consumers to the "foreign" consumers, which follow none of the
- * selected channels, and so need not confirm the job. They must be listed now, because a job erases the channel names
- * in its selection when it ends. Call it after confirmations_read_consumers, instead of confirmations_compute. If the
- * consumers could not be read, it lists none. */
+/* For a delete job that begins: sets selection->foreign_consumers (consumers_list_foreign). Call it after
+ * confirmations_read_consumers, instead of confirmations_compute. If the consumers could not be read, it lists none. */
 void confirmations_set_foreign(struct request *req, struct selection *selection);
 /* Returns an object with the members `consumers` and `confirmed_everywhere`. */
 struct json_t *confirmations_json(const struct confirmations *confirmations);

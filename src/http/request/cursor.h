@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The cursor of a paged list (`next_cursor` in replies; not the cursor of the feed). It says where the next page
- * starts, and which list it belongs to. Cursors are opaque to clients and have a version and a CRC. scope is a hash of
- * the route and its fixed parameters, so that a cursor of another channel is refused. Thread: any. */
+/* The cursor of a paged list (`next_cursor` in replies). It says where the next page starts, and which list it belongs
+ * to. Cursors are opaque to clients and have a version and a CRC. scope is a hash of the route and its fixed
+ * parameters, so that a cursor of another channel is refused. Thread: any. */
 #ifndef HTTP_CURSOR_H
 #define HTTP_CURSOR_H
 

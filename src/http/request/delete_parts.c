@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deletes ranges of messages from a channel (delete_parts.h). A large delete must not hold up other requests, so
- * this file sends it as a series of commands with pauses between them, and adds up their results. */
+/* Sends the commands of a delete, and adds up their results. */
 #include "http/request/delete_parts.h"
 
 #include <inttypes.h>
@@ -72,7 +71,6 @@ static void part_done(struct request *req)
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
 
-    /* Pause before the next part, so that other requests can run. */
     if (parts->remaining_count > 0) {
         msg_result_free(result);
         uint64_t now_ms = clock_mono_ms(), pause_ms = PAUSE_FACTOR * (now_ms - parts->sent_ms);
@@ -96,11 +94,8 @@ static void send_part(struct request *req)
     struct delete_parts *parts = req->delete_parts;
     uint32_t count = MIN(parts->remaining_count, HTTP_DELETED_AT_ONCE);
 
-    /* A range may end above the channel's last seq. Without COMMAND_CLAMP, the slot refuses such a range. With the
-     * flag, it shortens the range.
-     *
-     * If nobody has compared the ranges with the last seq yet (is_unchecked), such a range is the client's mistake,
-     * and must be refused. Otherwise the request was valid, and must not fail because the channel was removed since. */
+    /* If nobody has compared the ranges with the last seq yet, a range that ends above it is the client's mistake, and
+     * must be refused. Otherwise the request was valid, and must not fail because the channel was removed since. */
     uint16_t clamp_flag = parts->is_unchecked ? 0 : COMMAND_CLAMP;
     struct command command = {
         .kind = COMMAND_DELETE,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deletes ranges of a request's channel. A long delete is split into several commands ("parts"), with pauses between
- * them, so that other requests can run. A command has at most HTTP_DELETED_AT_ONCE ranges. The slot may stop
+/* Deletes ranges of a request's channel. A long delete is split into several commands, with pauses between them, so
+ * that other requests can run. Each command deletes one part, of at most HTTP_DELETED_AT_ONCE ranges. The slot may stop
  * before the end of these ranges (src/msg/apply/delete.c); the next command then has the rest. */
 #ifndef HTTP_DELETE_PARTS_H
 #define HTTP_DELETE_PARTS_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the members of JSON bodies. All members are optional: *ret keeps its value if the member is
- * absent. Thread: any. */
+/* Reads the members of JSON bodies. All members are optional: *ret keeps its value if the member is absent. Thread:
+ * any. */
 #ifndef HTTP_JSON_FIELDS_H
 #define HTTP_JSON_FIELDS_H
 
@@ -9,12 +9,11 @@
 
 /* Parses the body, which must be an object with only the members that req->route allows. *ret_object is NULL if there
  * is no body. The tree goes three levels deep, as far as X in {"list": [{"key": X}]}. If X is an object or an array, it
- * is validated, but available only as text.
- * Errors: ERR_BAD_JSON, ERR_TOO_LARGE, and those of json_fields_check */
+ * is validated, but available only as text. Errors: ERR_BAD_JSON, ERR_TOO_LARGE, and those of json_fields_check */
 MUST_USE enum err json_fields_parse(struct request *req, const struct jvalue **ret_object, struct why *why);
 /* Checks that an object has no unknown and no null members. Ignoring them would be dangerous: with a misspelt name or
- * an unset variable, a client could drop a condition, and delete more than it meant to.
- * allowed has the known names, separated by spaces, or is NULL for none. Errors: ERR_BAD_PARAMETER */
+ * an unset variable, a client could drop a condition, and delete more than it meant to. allowed has the known names,
+ * separated by spaces, or is NULL for none. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err json_fields_check(const struct request *req, const struct jvalue *object, const char *allowed,
                                     struct why *why);
 /* Reads a number, and sets *ret_has (may be NULL) if the member is present.

@@ -49,7 +49,7 @@ enum {
     /* A list or page ends when its reply reaches this size. The reply then has `more` and `next_cursor`. */
     HTTP_REPLY_MAX_BYTES = 1024 * 1024,
     HTTP_TURN_MS = 4,                 /* after this time, long work yields to the other requests of its event loop */
-    HTTP_WORKER_YIELD_MS = 50,        /* after this time, long work on a worker thread yields to other requests */
+    HTTP_WORKER_YIELD_MS = 50,        /* after this time, long work on a pool's thread yields to other requests */
     HTTP_LONG_BODY_BYTES = 64 * 1024, /* a larger body is handled on a worker thread */
     HTTP_PIECE_ITEMS = 100,           /* items of a list that are read at once */
     /* A request that searches by client_msg_no ends after this many reads. Each read scans up to 2,000 messages. */
@@ -65,8 +65,9 @@ enum {
     /* Commands in flight when one request writes to all slots. Far below `node.queue_max_commands`, so that the
      * request does not fill the node's queue. */
     HTTP_COMMAND_SLOTS_AT_ONCE = 128,
-    /* The total size of these commands: large ones go to fewer slots. Each group waits for the work of earlier jobs, so
-     * smaller groups would make a request last longer than its client waits. */
+    /* The total size of these commands: large ones go to fewer slots. The limit must not be lower: each round of
+     * commands waits for the work of earlier jobs, so with more rounds a request would last longer than its client
+     * waits. */
     HTTP_COMMAND_BYTES_AT_ONCE = 4 * 1024 * 1024,
 
     HTTP_PREFIX_MAX_BYTES = 63, /* prefix of metric names */

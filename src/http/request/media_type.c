@@ -93,7 +93,6 @@ static int parse_quality(struct slice parameter)
     if (!has_prefix_ignoring_case(parameter, "q="))
         return -1;
 
-    /* The first digit is worth 1000, the next one 100, and so on. */
     int value = 0, scale = FULL_QUALITY;
     for (size_t i = strlen("q="); i < parameter.len && scale > 0; i++) {
         char c = parameter.at[i];

@@ -60,7 +60,6 @@ struct bytes path_origin_form(struct bytes target)
     if (host_start == 0)
         return target;
 
-    /* Skip the host and the port. */
     while (host_end < target.len && memchr("/?#", target.data[host_end], 3) == NULL)
         host_end++;
     if (host_end == host_start)
@@ -89,8 +88,7 @@ enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, 
     if (path.raw.len == 0 || path.raw.data[0] != '/')
         return why_set(why, ERR_BAD_REQUEST, "the request target must begin with '/'");
 
-    /* Split first and decode afterwards, so that "%2F" stays inside its segment. A final '/' gives an empty last
-     * segment. */
+    /* A final '/' gives an empty last segment. */
     size_t start = 1;
     while (start <= path.raw.len) {
         size_t end = start;

@@ -2,10 +2,7 @@
 /* Converts positions to and from the opaque strings that clients get (position.h).
  *
  * Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq,
- * scan_index and seen_index unless all three are 0, and le32 CRC-32C.
- *
- * The client has the messages up to `seq`, and the deletes and edits up to the log index `index`. If the changes do not
- * fit into one reply, the three optional fields say where to continue (msg/changes.h). */
+ * scan_index and seen_index unless all three are 0, and le32 CRC-32C. */
 #include "http/request/position.h"
 
 #include "base/crc.h"

@@ -68,7 +68,6 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
     ret->count = 0;
     size_t start = 0;
     while (start < text.len) {
-        /* Take the next item, up to an '&'. */
         size_t end = start;
         while (end < text.len && text.data[end] != '&')
             end++;

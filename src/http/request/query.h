@@ -33,8 +33,7 @@ MUST_USE enum err query_number(const struct query *query, const char *name, uint
                                struct why *why);
 /* "1", "true" and the name alone mean true; "0" and "false" mean false. */
 MUST_USE enum err query_bool(const struct query *query, const char *name, bool *ret, struct why *why);
-/* Sets *ret to the value of the parameter `name`, or leaves it unchanged if the parameter is absent.
- * Errors: ERR_BAD_PARAMETER  the value is empty, has more than max bytes, or has control characters */
+/* Errors: ERR_BAD_PARAMETER the value is empty, has more than max bytes, or has control characters */
 MUST_USE enum err query_text(const struct query *query, const char *name, size_t max, struct bytes *ret,
                              struct why *why);
 /* Reads several text parameters, as query_text does. `ret` points to a struct of strings that receives them, and to

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the parameters that say how fresh a read must be, and waits until the data is that fresh (read_options.h). */
+/* Parses the options of a read, and starts its calls. */
 #include "http/request/read_options.h"
 
 #include "text/jwrite.h"
@@ -87,7 +87,6 @@ void read_options_start(struct request *req, struct read_options *options, reque
     assert(req->state == options);
     options->on_done = next;
 
-    /* Without min_index there is nothing to wait for, so one call is enough. */
     options->is_last_call = options->min_index == 0;
     start_slice(req, options);
 }

@@ -237,8 +237,7 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
     if (status == 503 && req->retry_after == NULL)
         req->retry_after = "1"; /* second */
 
-    /* The routes that imitate another server's API use that server's error format. It does not allow the members that
-     * the caller may append. So remember where the body ends now; reply_problem_end cuts off what follows. */
+    /* The routes of WuKongIM use its error format. */
     if (has_own_error_format(req)) {
         status = req->route->write_problem(&req->out, err, why);
         req->own_format_len = req->out.len;
@@ -253,7 +252,7 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
 
 void reply_problem_end(struct request *req)
 {
-    if (has_own_error_format(req)) /* Such a format has no place for the members that the caller added. */
+    if (has_own_error_format(req))
         req->out.len = req->own_format_len;
     buf_put_u8(&req->out, '}');
 }
@@ -269,7 +268,6 @@ void reply_instead(struct request *req, enum err err, const struct why *why)
     buf_done(&req->out);
     req->status = 0; /* no reply is set */
 
-    /* Drop the headers. */
     req->location = NULL;
     req->etag[0] = '\0';
     req->has_applied_index = false;

@@ -45,8 +45,6 @@ struct msg_query *request_ask(struct request *req, enum msg_query_kind kind)
 enum err request_answer(struct request *req, const struct node_call *call, uint32_t at, struct msg_answer *ret,
                         struct why *why)
 {
-    /* If the queries of req->call could be answered without the disk, the server has run them just before this handler,
-     * and saved the results in cached_answers. In all other cases, get the answer now. */
     const struct local_answer *cached = exchange_of(req)->cached_answers;
     if (cached == NULL || call != &req->call)
         return node_answer(http_node(req->http), call, at, &exchange_of(req)->answers, ret, why);
@@ -188,7 +186,7 @@ void request_stream(struct request *req, enum media media, request_stream_more *
         return;
 
     req->calls_count = 0; /* so that the server does not take the earlier calls for calls of the stream */
-    req->is_long = true;  /* `more` runs on a disk-read thread */
+    req->is_long = true;  /* `more` runs on a disk-read thread until the stream clears this */
     exchange_of(req)->stream_more = more;
     req->stream_state = state;
 }

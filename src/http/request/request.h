@@ -3,9 +3,9 @@
  * and is reused for the next request, with its arena and buffers, so that a request needs no allocation of its own.
  *
  * Before a handler returns, it either sets a reply (reply.h), or uses one of the request_wait functions, which name the
- * next handler to run. Most handlers wait for calls.
+ * next handler to run. Most handlers wait for calls, such as a READ or a COMMAND (node/node.h).
  *
- * Thread: one at a time: the connection's event loop, or the worker that runs the current handler. */
+ * Thread: one at a time: the connection's event loop, or the thread of a pool that runs the current handler. */
 #ifndef HTTP_REQUEST_H
 #define HTTP_REQUEST_H
 
@@ -169,8 +169,8 @@ void request_prepare_command(struct request *req, struct node_call *call, uint32
 /* ---- waiting: use one of these, then return from the handler --------------------------------- */
 /* Runs next when all calls have ended. `calls` must be &req->call, or an array in the request's arena. */
 void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next);
-/* Runs next in the event loop's next iteration, so that other requests can run first. Split long work into pieces,
- * and yield between two pieces if request_should_yield. Earlier answers stay valid, but req->calls_count becomes 0. */
+/* Runs next in the event loop's next iteration, so that other requests can run first. Split long work into steps, and
+ * yield between two steps if request_should_yield. Earlier answers stay valid, but req->calls_count becomes 0. */
 void request_yield(struct request *req, request_handler *next);
 /* Runs next at or shortly after wake_ms, a time of the monotonic clock. */
 void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *next);
@@ -221,8 +221,8 @@ void request_stream(struct request *req, enum media media, request_stream_more *
  * line ends. If the request lacks memory, removes these lines instead, and returns false. */
 MUST_USE bool request_finish_lines(struct request *req, size_t start);
 
-/* Returns whether long work should yield now: the event loop has worked for HTTP_TURN_MS in this iteration, or a
- * worker for HTTP_WORKER_YIELD_MS in this handler. */
+/* Returns whether long work should yield now: the event loop has worked for HTTP_TURN_MS in this iteration, or a pool's
+ * thread for HTTP_WORKER_YIELD_MS in this handler. */
 bool request_should_yield(const struct request *req);
 
 #endif

@@ -16,7 +16,7 @@ enum { LISTENER_MAIN, LISTENER_ADMIN, LISTENERS };
 struct restart_check {
     struct mutex lock;
     uint64_t asked;        /* the number of the last request */
-    uint64_t begun, ended; /* `asked` at the beginning of the last check that has begun, and that has ended */
+    uint64_t begun, ended; /* the last request that the latest check serves; `ended` is set when that check ends */
     struct why result;
 };
 

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets an HTTP request make the same change in every slot, and tells the client if only some slots have made it. Each
- * slot needs its own copy of the command. To limit the memory for these copies, the command is sent to one group of
- * slots at a time.
- *
- * A group here is the slots that get the command at the same time, not a Raft group. */
+/* Each slot needs its own copy of a command. To limit the memory for these copies, the command is sent in rounds, each
+ * to some of the slots. */
 #include "http/request/slot_commands.h"
 
 #include "http/request/reply.h"
@@ -18,9 +15,9 @@ struct slot_commands {
     uint32_t group_size;
     void *caller_state;              /* req->state of the caller */
     uint32_t next_slot, slots_count; /* the slots from next_slot on have not been sent the command yet */
-    /* The slots of the current group that have not applied the command yet. */
+    /* The slots of the current round that have not applied the command yet. */
     uint32_t pending[HTTP_COMMAND_SLOTS_AT_ONCE], pending_count;
-    uint64_t retry_until_ms; /* monotonic time after which the group is not tried again */
+    uint64_t retry_until_ms; /* monotonic time after which the round is not tried again */
     struct node_call *calls;
     request_handler *on_done; /* the caller's next handler */
 };
@@ -33,8 +30,7 @@ static void send_group(struct request *req);
 static void reply_failure(struct request *req, const struct node_call *failed, uint32_t applied_count)
 {
     const struct slot_commands *state = req->state;
-    /* Report the call's own error if no other slot has changed, or if it is a fault of the server's hardware or
-     * software. */
+    /* Report the call's own error if no other slot has changed, or if it is an internal one. */
     if (applied_count == 0 || err_kind(failed->err) == ERR_KIND_BROKEN) {
         reply_call_error(req, failed);
         return;
@@ -47,7 +43,6 @@ static void reply_failure(struct request *req, const struct node_call *failed, u
             applied_count, state->slots_count, failed->slot, failed->why.text);
     reply_problem_begin(req, ERR_OUTCOME_UNKNOWN, &why);
     jwrite_member_u64(&req->out, "slot", failed->slot);
-    /* If the request has begun a delete job, tell the client its id. */
     if (req->job[0] != '\0')
         jwrite_member_text(&req->out, "job_id", req->job);
     reply_problem_end(req);
@@ -63,7 +58,7 @@ enum err slot_commands_fail_if_busy(struct node_call *call)
     return call->err;
 }
 
-/* Runs when the calls of a group have ended. Goes on with the next group, sends the command again to the slots that
+/* Runs when the calls of a round have ended. Goes on with the next round, sends the command again to the slots that
  * were busy, or replies with an error. */
 static void group_done(struct request *req)
 {
@@ -75,8 +70,6 @@ static void group_done(struct request *req)
     state->pending_count = 0;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
-        /* A slot that runs too many delete jobs reports that in the result of a successful call. Turn such a result
-         * into call->err = ERR_BUSY. */
         bool is_applied = slot_commands_fail_if_busy(call) == OK;
         if (is_applied) {
             req->is_partly_applied = true;
@@ -105,7 +98,7 @@ static void group_done(struct request *req)
         reply_failure(req, failed, applied_count);
 }
 
-/* Sends the command to the slots of the current group that have not applied it yet. */
+/* Sends the command to the slots of the current round that have not applied it yet. */
 static void send_to_pending(struct request *req)
 {
     struct slot_commands *state = req->state;
@@ -115,7 +108,7 @@ static void send_to_pending(struct request *req)
     request_wait_calls(req, state->calls, state->pending_count, group_done);
 }
 
-/* Sends the command to the next group of slots. If all slots are done, continues the request with on_done. */
+/* Sends the command to the next round of slots. If all slots are done, continues the request with on_done. */
 static void send_group(struct request *req)
 {
     struct slot_commands *state = req->state;
@@ -132,7 +125,7 @@ static void send_group(struct request *req)
     send_to_pending(req);
 }
 
-/* Sets *ret_group_size to the number of slots in a group, which is lower for a large command, and reserves the memory
+/* Sets *ret_group_size to the number of slots in a round, which is lower for a large command, and reserves the memory
  * for that many copies of the command. */
 static enum err reserve_group_memory(struct request *req, const struct command *command, uint32_t *ret_group_size,
                                      struct why *why)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends one command to every slot, a group of slots at a time. Thread: the request's. */
+/* Sends one command to every slot, in rounds. Thread: the request's. */
 #ifndef HTTP_SLOT_COMMANDS_H
 #define HTTP_SLOT_COMMANDS_H
 
@@ -12,7 +12,7 @@
 void slot_commands_send(struct request *req, const struct command *command, uint32_t first_slot, request_handler *next);
 /* Reserves the memory that slot_commands_send will need. Some requests write to slot 0 themselves, and only then send
  * the command to the other slots. They call this first, so that a lack of memory refuses them before they have changed
- * anything. Errors: ERR_BUSY */
+ * anything. Errors: as request_reserve */
 MUST_USE enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why);
 /* Takes a call that has ended. If its slot has refused to begin a delete job because too many are running, frees the
  * result and sets call->err to ERR_BUSY. Returns call->err. */

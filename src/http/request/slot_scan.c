@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds one page of a list that spans several slots (slot_scan.h). */
+/* Walks through the slots for slot_scan.h. */
 #include "http/request/slot_scan.h"
 
 #include <string.h>
@@ -16,15 +16,13 @@ static uint32_t next_read_limit(const struct slot_scan *scan)
     return scan->items_left < HTTP_PIECE_ITEMS ? (uint32_t)scan->items_left : HTTP_PIECE_ITEMS;
 }
 
-/* Runs the callback scan->visit, which adds the next items of scan->slot to the page. Checks the memory limit
- * afterwards. */
 static enum err visit_slot(struct request *req, struct slot_scan *scan, struct why *why)
 {
     if (scan->is_unbounded && http_is_stopping(req->http))
         return why_set(why, ERR_STOPPING, "the server is stopping");
 
     enum err err = scan->visit(req, scan, why);
-    if (scan->is_unbounded) /* restart the request timeout */
+    if (scan->is_unbounded)
         req->timeout_start_ms = clock_mono_ms();
 
     /* Free another node's answer at once. Otherwise the request would grow with the number of slots, and with each
@@ -35,7 +33,7 @@ static enum err visit_slot(struct request *req, struct slot_scan *scan, struct w
 
 static void check_reads_and_visit(struct request *req);
 
-/* Prepares the READ call and the query for one slot of the current group. */
+/* Prepares the READ call and the query for one slot of the current round. */
 static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint32_t slot)
 {
     struct node_call *call = &scan->calls[slot - scan->group_start];
@@ -58,8 +56,8 @@ static bool is_page_full(const struct request *req, const struct slot_scan *scan
     return scan->items_left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
 }
 
-/* Runs when the READ calls of a group have ended. Adds the items of its slots to the page, one slot after the other.
- * Then finishes the page, or starts the next group. */
+/* Runs when the READ calls of a round have ended. Adds the items of its slots to the page, one slot after the other.
+ * Then finishes the page, or starts the next round. */
 static void visit_group(struct request *req)
 {
     struct slot_scan *scan = req->state;
@@ -102,7 +100,6 @@ static void visit_group(struct request *req)
         }
     }
 
-    /* Either the loop has stopped at a full page, or all slots of this group are done. */
     bool needs_next_page = scan->has_more_items; /* true only after the `break` above */
     bool has_visited_all = scan->slot >= scan->end_slot;
     if (has_visited_all || needs_next_page)
@@ -111,7 +108,7 @@ static void visit_group(struct request *req)
         slot_scan_start(req);
 }
 
-/* Runs when READ calls of the current group have ended. Visits the slots, unless a failed call ends the request. */
+/* Runs when READ calls of the current round have ended. Visits the slots, unless a failed call ends the request. */
 static void check_reads_and_visit(struct request *req)
 {
     const struct slot_scan *scan = req->state;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds one page of a list that spans several slots. Starts READ calls for several slots (a "group", not a Raft group)
- * at a time, and then reads the slots in order, a limited number of items at a time, until the page is full. The caller
- * allocates struct slot_scan in the request's arena, and supplies the callbacks. */
+/* Builds one page of a list that spans several slots. Each round starts READ calls for several slots, and then reads
+ * these slots in order, a limited number of items at a time, until the page is full. The caller allocates struct
+ * slot_scan in the request's arena, and supplies the callbacks. To visit every slot, it sets items_left to 1, and never
+ * lowers it. */
 #ifndef HTTP_SLOT_SCAN_H
 #define HTTP_SLOT_SCAN_H
 
@@ -10,19 +11,19 @@
 
 struct slot_scan {
     uint32_t slot, end_slot;         /* `slot` is being visited; the scan ends before end_slot */
-    uint32_t group_start, group_end; /* the current group has the slots from group_start to group_end - 1 */
+    uint32_t group_start, group_end; /* the current round has the slots from group_start to group_end - 1 */
     enum node_consistency consistency;
     uint64_t items_left; /* items that still fit on the page; the scan ends early if `visit` lowers it to 0 */
     /* `visit` sets this if scan->slot has more items. When `finish` runs, it means that the list has another page. */
     bool has_more_items;
-    struct node_call *calls;   /* in arena; calls of the current group */
+    struct node_call *calls;   /* in arena; calls of the current round */
     struct msg_query *queries; /* in arena; their queries */
-    uint32_t capacity;         /* of `calls` and `queries`, which every group uses again */
-    /* Sets the query for at most limit items of a slot. For scan->slot it continues where the list
-     * stopped, for later slots it starts at the beginning. */
+    uint32_t capacity;         /* of `calls` and `queries`, which every round uses again */
+    /* Sets the query for at most limit items of a slot. For scan->slot it continues where the list stopped, for later
+     * slots it starts at the beginning. */
     void (*build_query)(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret);
-    /* Gets the next items of scan->slot with slot_scan_answer, and adds them to the page. It must copy what it
-     * keeps of them. An error ends the request. */
+    /* Gets the next items of scan->slot with slot_scan_answer, and adds them to the page. It must copy what it keeps of
+     * them. An error ends the request. */
     enum err (*visit)(struct request *req, struct slot_scan *scan, struct why *why);
     request_handler *finish;  /* writes the end of the reply */
     bool visits_failed_slots; /* call visit even for a slot whose call failed, instead of ending the request */
@@ -36,8 +37,8 @@ MUST_USE enum err slot_scan_answer(struct request *req, struct slot_scan *scan, 
                                    struct msg_answer *ret, struct why *why);
 const struct node_call *slot_scan_call(const struct slot_scan *scan); /* the call for scan->slot */
 
-/* Starts the READ calls for one group of slots, from scan->slot on. When they have ended, the scan visits these slots,
- * and goes on with further groups by itself. At the end it runs scan->finish. req->state must point to the struct
+/* Starts the READ calls for one round of slots, from scan->slot on. When they have ended, the scan visits these slots,
+ * and goes on with further rounds by itself. At the end it runs scan->finish. req->state must point to the struct
  * slot_scan, or to a struct that begins with it. */
 void slot_scan_start(struct request *req);
 /* Replaces *scan, which has ended or is zeroed, by `next`, and starts it. The arrays of calls and queries are used

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fetches the data for the next part of a stream (stream_query.h). */
+/* Chooses between this node's store and a READ call, for each part of a stream. */
 #include "http/request/stream_query.h"
 
 #include "http/request/internal/exchange.h"
@@ -10,8 +10,6 @@ static enum node_consistency consistency_of(const struct stream_query *reader)
 {
     if (!reader->may_forward)
         return NODE_LOCAL;
-    /* NODE_LEADER reads at the leader, without confirming with a majority that it still leads. That is enough for a
-     * stream that began with a linearizable read: it only has to avoid sending data that the leader has not applied. */
     return reader->is_linearizable ? NODE_LINEARIZABLE : NODE_LEADER;
 }
 
@@ -126,8 +124,6 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
             start_call(req, reader);
     }
 
-    /* ERR_WOULD_WAIT means that the data must come from the disk, for which an event loop must not wait. needs_disk
-     * makes the server run `more` again on a thread that may. */
     exchange_of(req)->needs_disk = err == ERR_WOULD_WAIT;
     *ret_waits = reader->is_calling || err == ERR_WOULD_WAIT;
     return *ret_waits ? OK : err;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the next part of a stream from this node's store, without a call. If this node cannot read
- * its store, each part is read with a READ call, which another node answers. If its replica is not current
- * (node_is_current), a READ call first brings it up to date, or fails. */
+/* Reads the next part of a stream from this node's store, without a call. If this node cannot read its store, each part
+ * is read with a READ call, which another node answers. If its replica is not current (node_is_current), a READ call
+ * first brings it up to date, or fails. */
 #ifndef HTTP_STREAM_QUERY_H
 #define HTTP_STREAM_QUERY_H
 
@@ -12,7 +12,7 @@ enum { STREAM_QUERIES_MAX = 2 };
 struct stream_query {
     bool may_forward; /* false: read only from this node's store */
     /* true: the READ calls are linearizable. false: they just read at the leader, which is only correct if the stream
-     * began with a linearizable read */
+     * began with a linearizable read. It then only has to avoid data that the leader has not applied */
     bool is_linearizable;
     struct msg_query queries[STREAM_QUERIES_MAX];
     uint32_t queries_count;

@@ -465,7 +465,6 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
             bits = bits << 8 | random[i++];
             bits_count += 8;
         }
-        /* Write the highest five of the unwritten bits, and remove them from `bits`. */
         unsigned taken_count = MIN(bits_count, 5);
         token[len++] = alphabet[(bits >> (bits_count - taken_count)) & 31];
         bits_count -= taken_count;

@@ -2,9 +2,8 @@
 /* Accepts the HTTP server's new connections. Only the first event loop listens. It passes each connection to the loop
  * that has the fewest connections.
  *
- * A connection above the limit is still accepted, but into the lobby (capacity.h). While the lobby of a listener is
- * full, or after accept() has failed for lack of descriptors or memory, the loop stops listening for a moment, and new
- * clients wait in the kernel's queue. */
+ * While the lobby (capacity.h) of a listener is full, or after accept() has failed for lack of descriptors or memory,
+ * the loop stops listening for a moment, and new clients wait in the kernel's queue. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -195,7 +194,6 @@ void acceptor_update(struct loop *loop)
     }
 
     for (int i = 0; i < LISTENERS; i++) {
-        /* A listener is taken out of epoll while its lobby is full, and for a pause after accept() has failed. */
         bool is_pause_over = loop->now_ms >= http->accept_again_ms;
         if (!http->listeners[i].is_watched && is_pause_over && can_accept(http, i)) {
             atomic_store(&http->listeners[i].is_full, false);

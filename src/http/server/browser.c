@@ -95,12 +95,10 @@ enum err browser_check(const struct http *http, const struct request *req, struc
 {
     const struct request_headers *headers = &req->headers;
 
-    /* A node with a tokens file (access.path) needs no check, because a foreign page has no token. OPTIONS requests
-     * (which have no route), health checks and static files (ACCESS_ANY_HOST) are harmless. */
+    /* OPTIONS requests (which have no route), health checks and static files (ACCESS_ANY_HOST) are harmless. */
     if (http->access.path != NULL || req->route == NULL || (req->route->access & ACCESS_ANY_HOST) != 0)
         return OK;
 
-    /* An unknown name in the header Host may be an attacker's name for this node (DNS rebinding). */
     if (!is_known_host(http, headers->host))
         return why_set(why, ERR_FORBIDDEN,
                        "the host name '%.100s' is unknown; use an IP address, or add the name to "

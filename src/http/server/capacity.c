@@ -28,7 +28,6 @@ static uint32_t lobby_limit(struct http *http, int listener)
     return MAX(client_limit(http, listener) / HTTP_LOBBY_DIVISOR, least);
 }
 
-/* Returns the listener's counter for this kind of capacity. */
 static atomic_uint *listener_counter(struct http *http, const struct capacity *capacity)
 {
     return &http->listeners[capacity->listener].capacity_used[capacity->kind];

@@ -103,8 +103,7 @@ static bool replace_idle(struct connection *connection)
     struct loop *loop = connection->loop;
     LIST_EACH (item, &loop->idle) {
         struct connection *idle = CONTAINER_OF(item, struct connection, idle_link);
-        /* Spare a connection that was used a moment ago. The list begins with the longest idle one, so all later ones
-         * are too recent as well. */
+        /* Spare a connection that was used a moment ago. All later ones are more recent. */
         if (loop->now_ms < idle->idle_since_ms + HTTP_MIN_IDLE_MS)
             return false;
         if (capacity_can_swap(loop->http, &connection->capacity, &idle->capacity)) {
@@ -225,9 +224,8 @@ void connection_watch_client(struct connection *connection)
             epoll_ctl(connection->loop->hangups_fd, EPOLL_CTL_ADD, connection->fd, &event) == 0;
 }
 
-/* Closes the connections of readers whose clients have disconnected. The library does not watch a socket while its
- * request waits, so the event loop does, with the epoll descriptor hangups_fd. A reader that is not waiting at this
- * moment is only marked, and is closed when it next begins to wait. */
+/* Closes the connections of readers whose clients have disconnected. A reader that is not waiting at this moment is
+ * only marked, and is closed when it next begins to wait. */
 static void close_abandoned(struct loop *loop)
 {
     /* epoll reports each socket only once (EPOLLONESHOT), so epoll_wait eventually returns 0. */
@@ -293,8 +291,7 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->loop = loop;
     connection->fd = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 
-    /* The library knows only the socket, and not the capacity and the daemon that were chosen for it. connection_add
-     * has saved these two in the list loop->opening, so look them up by the fd. */
+    /* The library knows only the socket, and not the capacity and the daemon that were chosen for it. */
     struct accepted *accepted = remove_from_opening(loop, connection->fd);
     assert(accepted != NULL); /* the library has no listener of its own */
     connection->exchange.address = accepted->capacity.address;
@@ -354,7 +351,6 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     if (!connection->is_closing)
         acceptor_release(loop, &connection->capacity);
 
-    /* Drop the connection's reference to the counters of its client address. */
     address_limits_release(&loop->http->address_limits, connection->exchange.address);
 
     connection->magic = 0;

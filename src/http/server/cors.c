@@ -69,7 +69,7 @@ uint32_t cors_headers(const struct cors *cors, const struct request *req, struct
         return count;
     ret[count++] = (struct cors_header){"Access-Control-Allow-Origin", origin};
 
-    /* The server answers a preflight (OPTIONS) without a route, with status 204 and the path's methods in `allow`. */
+    /* A preflight has no route. */
     bool is_options_reply = req->status == 204 && req->route == NULL && exchange_of(req)->allow != NULL;
     bool is_preflight = is_options_reply && req->headers.has_preflight_method;
     if (!is_preflight) {

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Drives one request through the callbacks of libmicrohttpd, from its first line to the end of the reply.
  *
- * The stages are NEW (the headers were read), then BODY, then WAITING each time that a handler waits, then REPLIED.
- * After an error, DISCARD takes the place of BODY: the body is still read, so that the client sees the reply. During
- * long work on another thread (worker.c), the stage is ON_WORKER and the connection is suspended. */
+ * After an error, the stage DISCARD takes the place of BODY: the body is still read, so that the client sees the
+ * reply. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -60,8 +59,7 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
 
     struct http_stats *stats = loop->stats;
 
-    /* Count the request by route and by class of status (1xx, 2xx, ...). stats_of_route maps a position in the global
-     * table `routes` to an index in stats->routes. The last index is for requests that match no route. */
+    /* Count the request by route and by class of status (1xx, 2xx, ...). */
     uint8_t route_index = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
     stats_add(&stats->routes[route_index].by_class[req->status / 100 - 1], 1);
     if (req->status >= 500)
@@ -133,12 +131,11 @@ static void note_leader_for_reply(struct request *req)
 }
 
 /* Runs a handler on this event loop, and then queues its reply, or suspends the connection for the wait that the
- * handler has asked for. A slow handler is passed to a worker thread instead. */
+ * handler has asked for. A slow handler is passed to a pool instead. */
 static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler)
 {
     connection_set_deadline(ex, 0); /* the client has no deadline while the server works */
 
-    /* Work that may be long, or may wait for the disk, must not hold up the event loop. */
     if (ex->req.is_long || ex->needs_disk || ex->req.body.len > HTTP_LONG_BODY_BYTES) {
         ex->next_handler = handler;
         ex->stage = REQUEST_ON_WORKER;
@@ -147,7 +144,6 @@ static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler
     }
 
     response_run_handler(ex, handler);
-    /* The handler has either written the reply, or asked for a wait, which sets ex->wants_to_wait. */
     if (!ex->wants_to_wait)
         return response_queue(ex);
 
@@ -212,7 +208,7 @@ static enum err check_header_block(struct exchange *ex, const char *method, cons
     }
 
     /* The header block is valid HTTP. Now apply the rules of the API: find the route, check access, and parse the path
-     * and the query. Finally, browser_check refuses cross-site requests from web pages. */
+     * and the query. */
     err = request_read_header_block(req, method, &req->refusal_why);
     if (err != OK)
         return err;
@@ -225,7 +221,6 @@ static enum err admit(struct exchange *ex)
 {
     struct request *req = &ex->req;
     if (connection_of(ex)->capacity.kind == CAPACITY_LOBBY) {
-        /* Serving the request needs capacity outside the lobby. This fails if none is free. */
         enum err err = connection_leave_lobby(connection_of(ex), &req->refusal_why);
         if (err != OK)
             return err;
@@ -371,7 +366,6 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
     if (ex->received_bytes > ex->max_discarded_bytes)
         return MHD_NO;
 
-    /* Pause a large upload now and then, so that the event loop also serves its other clients. */
     pause_body_if_due(ex, len);
     return MHD_YES;
 }
@@ -439,8 +433,6 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
         if (ex->req.refusal != OK)
             return run_handler(ex, reply_with_refusal);
 
-        /* The next handler may read the database, but this thread must not wait for the disk. So try to answer its
-         * queries from memory now. If that fails, run_handler passes the handler to another thread. */
         exchange_try_cache(ex);
         return run_handler(ex, ex->next_handler);
     case REQUEST_ON_WORKER: /* a worker has run the last handler, so the reply is ready */

@@ -217,9 +217,9 @@ static bool is_good_target(struct bytes target)
     return true;
 }
 
-/* An old library accepts some malformed heads, and silently drops bytes from them. This function detects that with the
- * two checks at the top of this file. If either check fails, the connection is closed after the reply. If bytes may be
- * lost, a request other than GET or HEAD is also refused. */
+/* An old library accepts some malformed header blocks, and silently drops bytes from them. This function detects that
+ * with the two checks at the top of this file. If either check fails, the connection is closed after the reply. If
+ * bytes may be lost, a request other than GET or HEAD is also refused. */
 static enum err check_layout(const struct header_block_scan *block, const char *method, struct why *why)
 {
     const union MHD_ConnectionInfo *info =

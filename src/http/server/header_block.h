@@ -7,8 +7,8 @@
 
 #include "http/request/internal/exchange.h"
 
-/* Returns whether the loaded library can refuse malformed lines itself, with MHD_OPTION_STRICT_FOR_CLIENT. Thread:
- * any */
+/* Returns whether the loaded library can refuse malformed lines itself, with MHD_OPTION_STRICT_FOR_CLIENT.
+ * Thread: any */
 bool header_block_library_is_strict(void);
 
 /* Reads the headers into ex->req.headers. Sets ex->must_close if a proxy might disagree with this server about where

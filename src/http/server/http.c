@@ -59,9 +59,8 @@ static void stop_and_free(struct http *http)
     worker_stop(&http->cpu_workers);
     worker_stop(&http->read_threads);
 
-    /* is_full means that a listener has stopped accepting because it has too many connections. Closing one of them then
-     * wakes loops[0], so that it accepts again. Clear the flag first: otherwise, closing the connections of loops[1]
-     * below could wake loops[0], which is already closed by then. */
+    /* Clear is_full first: otherwise, closing the connections of loops[1] below could wake loops[0], which is already
+     * closed by then. */
     for (int i = 0; i < LISTENERS; i++)
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -124,8 +123,6 @@ static struct http *new_http(const struct http_options *options, struct node *no
     mutex_init(&http->shared.restart_check.lock);
     http_set_shown_config(http, options->config, options->config_count);
 
-    /* There are two pools of threads: one for CPU-bound work on large bodies, and one for reads that may wait for the
-     * disk. */
     worker_init(&http->cpu_workers, suspend_run_on_worker, /* runnable_max */ options->threads);
     worker_init(&http->read_threads, suspend_run_on_read_thread, /* runnable_max */ options->threads);
 
@@ -165,8 +162,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
         err = loop_open(http, &http->loops[i], why);
     }
 
-    /* Start the threads. Two loops share one worker for CPU-bound work, and each loop adds HTTP_READ_THREADS threads
-     * that read from the disk. The loops start last, because they need these threads and the node's notifications. */
+    /* Start the threads. The loops start last, because they need these threads and the node's notifications. */
     if (err == OK)
         node_set_listener(node, on_notification, http);
     if (err == OK)
@@ -208,8 +204,7 @@ void http_tune(struct http *http, const struct http_options *options)
     options_assert(options);
     atomic_store(&http->shared.connection_limit, listen_raise_file_limit(options->max_connections));
 
-    /* CONFIG_TABLE lists all options, and applies its second argument to those of the HTTP server. For each reloadable
-     * one, CONFIG_TUNE copies the value. It uses the variables `from` and `to` by name. */
+    /* CONFIG_TUNE uses the variables `from` and `to` by name. */
     struct http_options *to = &http->shared.options;
     const struct http_options *from = options;
     CONFIG_TABLE(CONFIG_SKIP, CONFIG_TUNE, CONFIG_SKIP)

@@ -30,8 +30,8 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
                      enum MHD_RequestTerminationCode how);
 
 /* ---- response.c ------------------------------------------------------------------------------ */
-/* Gives the finished reply of the request, or its stream, to the library. The reply to a read becomes a 503 if it would
- * exceed the memory limit. Returns MHD_NO if the library must close the connection. */
+/* Gives the finished reply of the request, or its stream, to the library. Returns MHD_NO if the library must close the
+ * connection. */
 enum MHD_Result response_queue(struct exchange *ex);
 
 #endif

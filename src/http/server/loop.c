@@ -39,7 +39,7 @@ enum {
     END_IDLE_MS = 200 /* at shutdown, how long a connection must have been idle; see has_active_client */
 };
 
-/* Takes back a request for which a worker thread has run a handler, or has written a part of its stream. */
+/* Takes back a request for which a pool has run a handler, or has written a part of its stream. */
 static void continue_after_worker(struct exchange *ex)
 {
     /* The connection's deadline was paused meanwhile. */
@@ -56,7 +56,7 @@ static void continue_after_worker(struct exchange *ex)
 }
 
 /* Handles what other threads have put into the mailbox: new connections, and requests that return from the node or from
- * a worker thread. */
+ * a pool. */
 static void handle_mail(struct loop *loop)
 {
     struct mailbox_item *next = mailbox_take(&loop->mailbox);
@@ -83,8 +83,7 @@ static void poll_descriptors(struct loop *loop, bool has_work_left, uint64_t nex
     struct epoll_event events[EVENTS_MAX];
     uint64_t left_ms = next_ms > loop->now_ms ? next_ms - loop->now_ms : 0;
     int timeout_ms = next_ms == 0 ? -1 : (int)left_ms;
-    /* Do not block if there is work. mailbox_fall_asleep tells other threads that they must wake this loop, until
-     * mailbox_mark_awake. It returns false if mail has already arrived. */
+    /* Do not block if there is work. */
     if (has_work_left || !mailbox_fall_asleep(&loop->mailbox))
         timeout_ms = 0;
 
@@ -92,11 +91,7 @@ static void poll_descriptors(struct loop *loop, bool has_work_left, uint64_t nex
     mailbox_mark_awake(&loop->mailbox);
     loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
 
-    /* The tag of each event names its descriptor:
-     * - TAG_LISTENER and above: a listening socket.
-     * - TAG_OTHER_DAEMONS: a nested epoll descriptor, which watches all daemons but the first.
-     * - TAG_FIRST_DAEMON: the first daemon. It is watched directly, which saves a second epoll_wait.
-     * - TAG_MAILBOX: nothing to do here, because every turn empties the mailbox. */
+    /* TAG_MAILBOX needs nothing here, because every turn empties the mailbox. */
     for (int i = 0; i < count; i++)
         if (events[i].data.u64 >= TAG_LISTENER)
             acceptor_accept(loop, (enum poll_tag)events[i].data.u64);
@@ -155,8 +150,8 @@ static bool can_end(struct loop *loop)
     if (!atomic_load(&loop->http->must_end))
         return false;
 
-    /* expected_count counts the requests that other threads have yet to return. A thread pushes the request into the
-     * mailbox before it decrements expected_count, so checking in the other order could miss the request. */
+    /* A thread pushes the request into the mailbox before it decrements expected_count, so checking in the other order
+     * could miss the request. */
     if (atomic_load(&loop->mailbox.expected_count) != 0 || !mailbox_is_empty(&loop->mailbox))
         return false;
     if (!list_is_empty(&loop->sleepers) || !watch_is_empty(&loop->watch))

@@ -245,20 +245,19 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
 
     /* Once all of the current part is copied, get the next one. */
     while (ex->streamed == ex->req.out.len) {
-        /* Producing a part on this thread would block other requests if it takes long or reads the disk. So a worker
-         * calls response_write_part instead, stores the return value in part_next, and sets has_part. */
+        /* Producing a part on this thread would block other requests if it takes long or reads the disk. So a pool's
+         * thread calls response_write_part instead, stores the return value in part_next, and sets has_part. */
         if ((ex->req.is_long || ex->needs_disk) && !ex->has_part) {
             suspend_for_worker(ex);
             return 0;
         }
 
-        /* Let the other requests of this thread run first. */
         if (!ex->has_part && request_should_yield(&ex->req)) {
             suspend_until_next_turn(ex);
             return 0;
         }
 
-        /* If has_part is set, the worker's part has no bytes left to copy, and part_next says how the stream goes on.
+        /* If has_part is set, that thread's part has no bytes left to copy, and part_next says how the stream goes on.
          * Otherwise produce the next part here. */
         enum stream_next next = ex->has_part ? ex->part_next : response_write_part(ex);
         ex->has_part = false;
@@ -267,7 +266,7 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
         case STREAM_AGAIN: /* the part is empty, so the loop gets another */
             break;
         case STREAM_WAITS:
-            /* The stream needs data from the disk: the next iteration passes it to a worker. */
+            /* The stream needs data from the disk: the next iteration passes it to a disk-read thread. */
             if (ex->needs_disk)
                 break;
             /* Otherwise it waits for a call or for new messages. */
@@ -324,7 +323,6 @@ static void make_event_source_retry(struct exchange *ex)
     if (accept == NULL || strcasecmp(accept, "text/event-stream") != 0)
         return;
 
-    /* The stream has a comment with the error's code, and tells the browser to connect again after 1000 ms. */
     buf_clear(&ex->req.out);
     buf_printf(&ex->req.out, ": %s\nretry: 1000\n\n", err_slug(ex->req.err));
     ex->req.status = 200;
@@ -342,7 +340,7 @@ enum MHD_Result response_queue(struct exchange *ex)
     assert(ex->req.status != 0);
 
     if (ex->stream_more == NULL) {
-        make_event_source_retry(ex); /* a browser's EventSource would not reconnect after a 503 or 504 */
+        make_event_source_retry(ex);
         end_json_with_newline(&ex->req);
     }
 

@@ -27,7 +27,6 @@ static bool segment_matches(const char *part, size_t len, struct bytes segment, 
     if (len == 0 || part[0] != '{')
         return segment.len == len && memcmp(segment.data, part, len) == 0;
 
-    /* Split the part into "{name}" and its suffix. */
     *name = bytes_of(part + 1, (size_t)((const char *)memchr(part, '}', len) - part) - 1);
     const char *suffix = part + name->len + strlen("{}");
     size_t suffix_len = len - name->len - strlen("{}");
@@ -272,7 +271,7 @@ static const char *route_hint(const char *method, const struct path *path)
 
 enum err request_find_route(struct request *req, const char *method, struct why *why)
 {
-    req->target = path_origin_form(req->target); /* strips "http://host:port", which a proxy may send */
+    req->target = path_origin_form(req->target);
     enum err err = path_parse(req->target, &req->arena, &req->path, why);
     if (err != OK)
         return err;

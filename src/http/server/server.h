@@ -192,8 +192,8 @@ void suspend_for_calls(struct exchange *ex);
 /* Starts the wait for a change in a channel or slot that request_wait_changes has set up. The connection must be
  * suspended. */
 void suspend_for_changes(struct exchange *ex);
-/* Passes a request to a worker thread, because its next step would hold up the event loop. The connection is suspended
- * until the worker returns the request. */
+/* Passes a request to one of the two pools, because its next step would hold up the event loop. The connection is
+ * suspended until the pool returns the request. */
 void suspend_for_worker(struct exchange *ex);
 /* Starts all queued calls together, so that the node wakes up only once for them. */
 void suspend_start_calls(struct loop *loop);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lets an HTTP request wait without blocking its event loop. A request can wait for calls, for a change in a channel,
- * for a timer, or for a worker thread. Its libmicrohttpd connection is suspended meanwhile. Other threads hand a
+ * for a timer, or for a thread of a pool. Its libmicrohttpd connection is suspended meanwhile. Other threads hand a
  * request back through the loop's mailbox. */
 #include <string.h>
 
@@ -108,8 +108,8 @@ void suspend_for_calls(struct exchange *ex)
     struct loop *loop = loop_of(ex);
     struct mailbox_item *item = &ex->mail;
 
-    /* Append the request to the queue, a singly linked list. ex->mail can serve as the list item, because the request
-     * is not put into a mailbox before its calls have started. */
+    /* ex->mail can serve as the list item, because the request is not put into a mailbox before its calls have
+     * started. */
     item->next = NULL;
     *loop->start_queue_tail = item;
     loop->start_queue_tail = &item->next;
@@ -157,7 +157,6 @@ void suspend_for_worker(struct exchange *ex)
     MHD_suspend_connection(connection_of(ex)->handle);
     atomic_fetch_add(&ex->mailbox->expected_count, 1);
     struct http *http = connection->loop->http;
-    /* A handler asks for a disk-read thread with is_long. The server sets needs_disk for a read of the store. */
     bool may_wait_for_disk = ex->req.is_long || ex->needs_disk;
     worker_push(may_wait_for_disk ? &http->read_threads : &http->cpu_workers, ex);
 }
@@ -172,7 +171,7 @@ static void run_next_step(struct exchange *ex)
 
     /* Only a stream has work left after its reply has begun. The loop will send the part that is written here. */
     if (ex->stage == REQUEST_REPLIED) {
-        ex->part_next = response_write_part(ex); /* whether the stream continues, waits or ends */
+        ex->part_next = response_write_part(ex);
         ex->has_part = true;
     } else {
         response_run_handler(ex, ex->next_handler);
@@ -237,8 +236,7 @@ void suspend_resume(struct exchange *ex)
 
 void suspend_wake_sleepers(struct loop *loop)
 {
-    /* Visit each sleeper of the circular list, from the first to the last. `item` advances before its sleeper is
-     * removed from the list. */
+    /* `item` advances before its sleeper is removed from the list. */
     struct list *item = loop->sleepers.next, *last = loop->sleepers.previous;
     bool is_done = item == &loop->sleepers; /* the list is empty */
     while (!is_done) {

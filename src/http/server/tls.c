@@ -210,7 +210,6 @@ void tls_close(struct tls *tls)
     free(tls);
 }
 
-/* Returns whether both pairs were read from the same file contents. */
 static bool has_same_pem(const struct pair *a, const struct pair *b)
 {
     return bytes_is_equal(buf_bytes(&a->certificate_pem), buf_bytes(&b->certificate_pem)) &&
@@ -235,8 +234,7 @@ enum err tls_reload(struct tls *tls, struct why *why)
     tls->current = new_pair;
     mutex_unlock(&tls->lock);
 
-    /* A handshake may still use the old pair, so only retire it. Free the pairs that earlier reloads retired more than
-     * RETIRED_MS ago. */
+    /* A handshake may still use the old pair, so only retire it. */
     old_pair->retired_ms = now_ms;
     list_append(&tls->retired, &old_pair->item);
     free_retired(tls, now_ms > RETIRED_MS ? now_ms - RETIRED_MS : 0);

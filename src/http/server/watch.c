@@ -77,7 +77,6 @@ bool watch_is_empty(const struct watch *watch)
 
 /* ---- functions that need the lock held ------------------------------------------------------- */
 
-/* Marks a reader as due, so that the next watch_end_due_waits ends its wait. */
 static void mark_due(struct watch *watch, struct exchange *ex)
 {
     if (list_is_empty(&ex->due_link))
@@ -278,7 +277,6 @@ void watch_end_due_waits(struct watch *watch, uint64_t now_ms, void (*on_due)(st
         }
     }
 
-    /* The checks below are rate-limited, so that a busy loop handles several readers in one go. */
     if (watch_is_empty(watch) || now_ms < next_check_ms(watch))
         return;
     watch->checked_ms = now_ms;

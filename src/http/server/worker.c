@@ -22,9 +22,8 @@ static uint64_t sort_key(const struct exchange *ex)
     return ex->stream_more != NULL ? UINT64_MAX : ex->req.body.len;
 }
 
-/* Keeps the pool from taking all processors. Returns true if fewer than runnable_max of its threads are runnable. A
- * thread counts only during the first WORKER_TURN_MS of a handler, so that long handlers cannot block the queue. The
- * caller holds the lock. */
+/* Returns true if fewer than runnable_max of the pool's threads are runnable. A thread counts only during the first
+ * WORKER_TURN_MS of a handler, so that long handlers cannot block the queue. The caller holds the lock. */
 static bool may_begin_handler(const struct worker_pool *pool)
 {
     uint64_t now_ms = clock_mono_ms();

@@ -109,9 +109,7 @@ static enum err read_message(struct request *req, struct message_body *message, 
     return err;
 }
 
-/* The second step of POST /message/send: replies with the id and seq of the new message, or with the error. There
- * are two kinds of error: the write through Raft (req->call) has failed, or the write was applied but has refused
- * the message (append->err), for example because the sender is blocked. */
+/* The second step of POST /message/send: replies with the id and seq of the new message, or with the error. */
 static void reply_after_send(struct request *req)
 {
     const struct message_body *message = req->state;
@@ -151,8 +149,6 @@ void wukong_send_run(struct request *req)
         return;
     }
 
-    /* The salt goes into the message's hash. Without it, someone could test guesses of a deleted text against a hash
-     * that remains. */
     random_salt(message->salt, sizeof(message->salt));
 
     struct command_part part = {.channel = req->channel, .messages = message, .messages_count = 1};
@@ -213,7 +209,6 @@ static void reply_after_sync_read(struct request *req)
     }
 
     struct msg_page page = answer.page;
-    /* A header tells the client how recent the data is, as an index in the slot's log. */
     reply_set_applied_header(req, page.applied_index);
     reply_sync(req, state->start_seq, state->end_seq, page.more, page.messages, page.messages_count,
                state->query.descending);
@@ -267,7 +262,7 @@ void wukong_sync_run(struct request *req)
         return;
     }
 
-    /* Build the query. "Up" pages towards newer messages, and "down" towards older ones. */
+    /* Build the query. */
     state->pulls_up = mode == PULL_UP;
     state->query.channel = req->channel;
     if (limit == 0)
@@ -362,7 +357,6 @@ static void reply_after_delete(struct request *req)
 
     assert(result != NULL);
     if (result->deleted.err == ERR_HELD) {
-        /* These two calls write the error reply for a legal hold. */
         delete_parts_held_begin(req, req->delete_parts, result->deleted.hold);
         reply_problem_end(req);
     } else if (result->deleted.err != OK) {
@@ -410,8 +404,7 @@ static void continue_after_preview(struct request *req)
         delete_parts_send(req, &state->deletion, reply_after_forgotten);
         return;
     }
-    /* The preview has found nothing to delete, for example because the whole range is after the last message. (`logged`
-     * says whether the delete would be recorded.) */
+    /* The preview has found nothing to delete, for example because the whole range is after the last message. */
     if (!preview.logged || preview.ranges_count == 0) {
         reply_deleted(req, /* count */ 0, state->range.start, state->range.end);
         return;
@@ -469,12 +462,10 @@ void wukong_delete_range_run(struct request *req)
         return;
     }
 
-    /* request_ask adds a query to the read that starts below; fill it in. The client's range may end after the
-     * channel's last message, and `clamp` cuts it there. */
+    /* The client's range may end after the channel's last message, and `clamp` cuts it there. */
     struct msg_delete_request *preview = &request_ask(req, MSG_QUERY_PREVIEW)->preview;
     *preview = (struct msg_delete_request){
         .channel = req->channel, .form = MSG_DELETE_RANGES, .ranges = &state->range, .ranges_count = 1, .clamp = true};
-    /* The preview of a large range is slow, so is_long moves it from the event loop to a worker thread. */
     req->is_long = delete_parts_is_long(preview);
     start_read(req, continue_after_preview);
 }

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts what each client address uses (address_limits.h). All event loops share one table. Its entries are
- * reference-counted. */
+/* All event loops share one table of client addresses. Its entries are reference-counted. */
 #include "http/request/internal/address_limits.h"
 
 #include <netinet/in.h>
@@ -34,7 +33,6 @@ struct address_key address_key_of(const struct sockaddr *address)
             ret.bytes[0] = 4;
             memcpy(ret.bytes + 1, v6->s6_addr + 12, 4);
         } else {
-            /* Use only the first 64 bits (see address_limits.h). */
             ret.bytes[0] = 6;
             memcpy(ret.bytes + 1, v6->s6_addr, 8);
         }

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sets up the server's state for an HTTP request, and frees it when the request ends (exchange.h). Also tries to answer
- * the request's small database queries from the cache, so that the request need not leave the event loop for a thread
- * that may wait for the disk. */
+/* Sets up the server's state for an HTTP request, and frees it when the request ends. */
 #include "http/request/internal/exchange.h"
 
 #include <string.h>
@@ -134,15 +132,14 @@ void exchange_try_cache(struct exchange *ex)
     if (!ex->needs_disk)
         return;
 
-    /* Try the cache only if that is quick: the handler has not announced long work (is_long), and has made a single
-     * call, req->call, with few queries. */
+    /* Try the cache only if that is quick. */
     uint32_t count = req->call.read.queries_count;
     bool is_single_call = req->calls == &req->call;
     if (req->is_long || !is_single_call || count > EXCHANGE_ANSWERS_MAX)
         return;
 
-    /* node_try_ask returns ERR_WOULD_WAIT if a query needs the disk. Give up then: needs_disk stays set, and a
-     * disk-read thread runs all queries. Any other error is saved for the handler, like an answer. */
+    /* If a query needs the disk, give up: needs_disk stays set, and a disk-read thread runs all queries. Any other
+     * error is saved for the handler, like an answer. */
     struct local_answer *answers = arena_alloc(&ex->answers, count * sizeof(*answers));
     for (uint32_t i = 0; i < count; i++) {
         answers[i].why.err = OK;
@@ -212,7 +209,6 @@ static void uncount_reader(struct exchange *ex)
 
 bool exchange_count_reader(struct exchange *ex)
 {
-    /* Readers must leave some connections for other requests. */
     uint32_t limit = atomic_load(&ex->req.http->connection_limit);
     uint32_t max = limit - MIN(limit / 2, HTTP_OTHER_CONNECTIONS);
 

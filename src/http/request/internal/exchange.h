@@ -10,7 +10,7 @@
 
 enum { EXCHANGE_MAGIC = 0x52455121 };
 
-/* Kinds of mailbox items: all calls of a request have ended; a worker is done with a request; a new connection. */
+/* Kinds of mailbox items: all calls of a request have ended; a pool's thread is done with it; a new connection. */
 enum { MAIL_ANSWERED, MAIL_WORKED, MAIL_ACCEPTED };
 
 enum request_stage {
@@ -48,7 +48,7 @@ struct exchange {
      * may have happened. */
     bool has_written;
     uint32_t abandoned_calls;        /* how many of req.calls the node has refused because the client had hung up */
-    bool is_exempt;                  /* the budget refuses nothing; see is_exempt_from_budget */
+    bool is_exempt;                  /* the budget refuses nothing; server/exchange.c decides that */
     bool wants_token, has_bad_token; /* for the header WWW-Authenticate */
     unsigned tokens_version;         /* access->version when the token was checked */
     struct remote_answer *remote_answers;                     /* in `answers`; those of other nodes */
@@ -59,7 +59,7 @@ struct exchange {
     uint64_t new_answers_bytes;    /* the part of it that has arrived during this wait */
     uint64_t wait_bytes;           /* charged until this wait ends: for commands, interests and other answers */
     uint64_t reserved_bytes;       /* see request_reserve */
-    uint64_t refused_bytes;        /* the total that the budget was last refused; a stream waits for that much */
+    uint64_t refused_bytes;        /* the total that the budget last asked for in vain; a stream waits for that much */
 
     /* waiting */
     bool wants_to_wait; /* set by the request_wait functions, cleared before next_handler runs */
@@ -75,17 +75,17 @@ struct exchange {
     struct waiter *waiters;               /* these three belong to server/watch.c */
     struct heap_node deadline;
     struct list due_link;
-    uint64_t worker_since_ms; /* when the request was queued for a worker; later, when the worker began */
+    uint64_t worker_since_ms; /* when the request was queued for a pool; later, when its thread began */
     bool needs_disk;          /* the next handler, or the next part of a stream, must run on a disk-read thread */
-    bool is_on_worker;        /* the handler is running on a worker thread now, of either pool */
+    bool is_on_worker;        /* the handler is running on a thread of either pool now */
     /* in `answers`: those that exchange_try_cache has read for req.call, valid only for the next handler; or NULL */
     struct local_answer *cached_answers;
     struct list wake_link;
-    struct mailbox_item mail; /* sent to the loop when all calls have ended, or a worker is done */
+    struct mailbox_item mail; /* sent to the loop when all calls have ended, or a pool's thread is done */
 
     /* a reply of unknown length: see request_stream */
     request_stream_more *stream_more; /* NULL: the reply is req.out */
-    bool has_part;                    /* a worker has already called stream_more; part_next is the result */
+    bool has_part;                    /* a pool's thread has called stream_more; part_next is the result */
     enum stream_next part_next;
     struct blob *part_answer; /* owned; another node's answer for the current part of the stream */
     size_t streamed;          /* bytes of req.out that were passed to libmicrohttpd */
@@ -124,13 +124,14 @@ void exchange_free_answer(struct exchange *ex, struct node_call *call);
 /* Decides whether the request's next handler can stay on the event loop. Call it there when the calls have ended.
  *
  * A handler that reads this node's store may have to wait for the disk, so this function sets ex->needs_disk, which
- * sends the handler to a disk-read thread. But small queries are first tried on the cache. If that answers them all,
- * the handler stays on the event loop, and gets the results from ex->cached_answers. */
+ * sends the handler to a disk-read thread. But small queries are first tried on the cache, which is what RocksDB has in
+ * memory. If that answers them all, the handler stays on the event loop, and gets the results from
+ * ex->cached_answers. */
 void exchange_try_cache(struct exchange *ex);
 /* Frees all answers to the request's queries. */
 void exchange_free_answers(struct exchange *ex);
-/* Charges the budget for the answer of a call that has just ended. Drops the answer of a READ, and fails the call, if it
- * is refused or postponed (request_is_postponed). Thread: the node's loop, while the request waits */
+/* Charges the budget for the answer of a call that has just ended. Drops the answer of a READ, and fails the call, if
+ * it is refused or postponed (request_is_postponed). Thread: the node's loop, while the request waits */
 void exchange_charge_answer(struct exchange *ex, struct node_call *call);
 /* Charges the budget for memory that is in use until the next wait has ended. */
 void exchange_charge_wait(struct exchange *ex, uint64_t bytes);
@@ -144,8 +145,8 @@ void exchange_end_part(struct exchange *ex);
 /* Counts the request as a reader until exchange_end. Returns false if there are too many, in total or from this
  * address. */
 bool exchange_count_reader(struct exchange *ex);
-/* Passes a request back to its event loop, as a mailbox item of the kind MAIL_ANSWERED or MAIL_WORKED. The request
- * may be freed at any time afterwards. Thread: a worker's, or the one that ends the last call */
+/* Passes a request back to its event loop, as a mailbox item of the kind MAIL_ANSWERED or MAIL_WORKED. The request may
+ * be freed at any time afterwards. Thread: a pool's, or the one that ends the last call */
 void exchange_give_back(struct exchange *ex, uint32_t kind);
 
 #endif

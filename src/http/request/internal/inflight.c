@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Divides the memory for requests (inflight.h). Atomic sums count the grants of the whole server, and of each client
- * address.
+/* Divides the memory for requests (inflight.h). Atomic sums count the memory granted by the whole server, and to each
+ * client address.
  *
  * Neither one address nor large requests may lock out the others. So a request gets more memory only if the sums then
  * stay within these sixteenths of `http.max_inflight_bytes`:
  *
  *                     the request   its address   the server
  *   a small request        10            13           16
- *   a large request        10            12           15
- */
+ *   a large request        10            12           15 */
 #include "http/request/internal/inflight.h"
 
 #include <inttypes.h>
@@ -46,7 +45,7 @@ static void add_to_shared(struct exchange *ex, uint64_t difference)
     atomic_fetch_add(&ex->req.http->inflight_bytes, difference);
 }
 
-/* Sets the grant, regardless of the limits. */
+/* Sets the granted memory, regardless of the limits. */
 static void set_grant(struct exchange *ex, uint64_t bytes)
 {
     uint64_t difference = bytes - ex->budget.granted_bytes;
@@ -142,8 +141,8 @@ enum err inflight_extend(struct budget *budget, uint64_t total_bytes, struct why
 {
     struct exchange *ex = CONTAINER_OF(budget, struct exchange, budget);
 
-    /* The caller is unknown until the header block is read. The library limits the header block, and the server then
-     * asks again. */
+    /* The caller is unknown until the header block is read. Until then the library's limit on its size is enough.
+     * Afterwards `admit` (server/exchange.c) asks for that memory again. */
     if (ex->stage == REQUEST_NEW || ex->has_written || ex->is_exempt)
         return OK;
 
