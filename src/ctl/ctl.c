@@ -11,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Sets the output format from --output. */
 static int set_output_format(struct ctl *ctl, const struct ctl_command *command)
 {
     const char *output = ctl->flags.output != NULL ? ctl->flags.output : "table";
@@ -59,7 +58,7 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->client = client_access_connect(&ctl->access);
 
-    /* The flag --to of `leader transfer` gives a node by its id or name. Looking up a name needs the client. */
+    /* Looking up a name needs the client. */
     if (flags->to_node != NULL)
         code = ctl_find_node(ctl, flags->to_node, &ctl->to_node_id);
     return code == CTL_OK ? command->run(ctl) : code;
@@ -138,7 +137,6 @@ int ctl_main(int argc, char **argv)
 
     free(words);
 
-    /* Free what parse_and_run has stored in ctl. */
     client_free(ctl.client);
     client_access_done(&ctl.access);
     flag_list_done(&ctl.flags.servers);

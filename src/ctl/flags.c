@@ -168,8 +168,6 @@ struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const str
 {
     struct ctl_flag_table ret = ctl_flags_select(table, command->flags, more_names);
 
-    /* Some flags, such as --file, have a special meaning for one command. ctl_flag_texts has the help for these cases,
-     * which replaces the general help. */
     for (size_t i = 0; i < ctl_flag_texts_count; i++) {
         const struct ctl_flag_text *text = &ctl_flag_texts[i];
         if (strcmp(text->command, command->name) != 0)

@@ -4,7 +4,6 @@
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
 
-/* Prints a JSON array of alarms as a table. */
 static int show_alarms(const json_t *alarms)
 {
     static const char *const headings[] = {"ALARM", "KIND", ">NODE", "ACTIVE", ">COUNT", "SINCE", "DETAIL"};
@@ -35,7 +34,6 @@ int ctl_run_alarm_list(struct ctl *ctl)
     if (code != CTL_OK)
         return code;
 
-    /* The server has asked all nodes for their alarms. Name those that have not answered. */
     int unreachable_code = ctl_report_unreachable(root);
     bool have_all_answered = unreachable_code == CTL_OK;
 

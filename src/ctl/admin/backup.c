@@ -6,8 +6,8 @@
  * checksum are written, and the format allows a slot to start over: its new frames replace the incomplete ones. So
  * after a broken stream the download continues in the same output, even in a pipe.
  *
- * Any address may be that of a proxy, so none is assumed to lead to a particular node. The given servers (those of the
- * command line or the environment) are asked first, and then the addresses that the nodes announce. */
+ * The given servers (those of the command line or the environment) are asked first, and then the addresses that the
+ * nodes announce. */
 #include "base/alloc.h"
 #include "client/url.h"
 #include "ctl/admin/backup_file.h"
@@ -94,8 +94,7 @@ static bool on_data(struct bytes data, void *arg)
         if (frame.kind == BACKUP_NO_FRAME) /* the next frame is not complete yet */
             return true;
 
-        /* Slots can come from different servers, so check for each slot that it is from the right cluster. The
-         * reader has just stored the content of this BEGIN frame in state->head. */
+        /* Slots can come from different servers, so check for each slot that it is from the right cluster. */
         if (frame.kind == BACKUP_BEGIN && !is_of_cluster(&download->state->head, download->identity))
             download->fatal_code = ctl_fail(CTL_REFUSED, "the servers belong to different clusters");
         else
@@ -323,7 +322,6 @@ static int check_manifest_replaces_no_backup(const char *path)
     return code;
 }
 
-/* Downloads all slots into the output. */
 static int fetch_all(struct download *download)
 {
     int code = CTL_OK;
@@ -347,7 +345,6 @@ static int fetch_to_file(struct download *download, const char *path)
 
     code = fetch_all(download);
 
-    /* Another `lethectl backup` may have put a newer backup at the same path during the download. */
     if (code == CTL_OK)
         code = check_no_newer_backup(download, path, old_backup_ms);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
@@ -423,7 +420,7 @@ static void create_client(struct download *download, const json_t *nodes)
     for (size_t i = given_count; i < servers.count; i++)
         download->failure_counts[i] = 1;
 
-    download->node_count = json_array_size(nodes); /* limits the tries of fetch_with_retries */
+    download->node_count = json_array_size(nodes);
     download->client = client_access_connect_to(access, &servers, CONNECT_TIMEOUT_MS);
     flag_list_done(&servers);
 }
@@ -493,7 +490,6 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     /* At least 1, because the progress bar divides by it. */
     download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1);
 
-    /* A differential backup must be of the same cluster as its base. */
     if (base != NULL && strcmp(jtree_get_text(base, "cluster_id", ""), download.identity) != 0)
         return ctl_fail(CTL_REFUSED, "'%s' is from another cluster, or from before a restore: make a new full backup",
                         ctl->flags.base);
@@ -503,8 +499,6 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     download.reader = backup_reader_new();
     download.state = backup_reader_state(download.reader);
 
-    /* Download the backup, and then tell the cluster that it was saved. That is certain only for a regular file: the
-     * program that reads a pipe can still fail. */
     int code = fetch_and_write(&download);
     if (code == CTL_OK)
         record_if_in_regular_file(&download);
@@ -515,7 +509,6 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     return code;
 }
 
-/* Runs `backup`, which downloads a backup of the cluster to --file or stdout. */
 int ctl_run_backup(struct ctl *ctl)
 {
     json_t *base = NULL, *cluster = NULL;

@@ -102,7 +102,6 @@ static enum err check_frame(struct backup_reader *reader, const struct backup_fr
         return backup_check_level(head, wire_feature_level(), why);
     }
 
-    /* Any other frame has rows. */
     enum err err = backup_rows(reader, frame, &rows, why);
     return err == OK ? msg_catalog_add(*row_checker, rows, why) : err;
 }

@@ -44,7 +44,6 @@ int ctl_run_slot_list(struct ctl *ctl)
     return show_list(ctl, "/v1/slots", "slots", columns, ARRAY_LEN(columns));
 }
 
-/* Runs `leader transfer SLOT`, which makes another node the leader of the slot. */
 int ctl_run_leader_transfer(struct ctl *ctl)
 {
     uint64_t slot = 0;

@@ -88,8 +88,7 @@ static int post_and_show(struct ctl *ctl, const char *path, json_t *body,
     json_t *root = NULL;
     int code = ctl_send(ctl, CLIENT_POST, path, body, /* ret_location */ NULL, &root);
 
-    /* If the reply has an array "items", -o ndjson prints one line for each item. After an error, root is NULL, which
-     * json_object_get accepts. */
+    /* If the reply has an array "items", -o ndjson prints one line for each item. */
     const char *list = json_object_get(root, "items") != NULL ? "items" : NULL;
 
     if (code == CTL_OK)
@@ -109,8 +108,6 @@ static int check_slot_or_all(const struct ctl *ctl)
     return CTL_OK;
 }
 
-/* Runs `raft-log compact`, which removes entries that are already applied from the Raft logs of one slot or of all.
- * --keep spares the newest N of them, and --through-index spares those after an index. */
 int ctl_run_raft_log_compact(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -165,7 +162,6 @@ static int show_collected(struct ctl *ctl, const json_t *root)
 
     struct buf out = BUF_INIT;
 
-    /* Omit a table that has no rows. */
     if (shows_all || unchanged_count < json_array_size(items))
         client_table_print(table, &out);
     buf_printf(&out, "%s: %zu unchanged, %zu held back by a node\n", client_plural(json_array_size(items), "slot").text,
@@ -174,8 +170,7 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     return ctl_write_and_free(&out);
 }
 
-/* Runs `delete-log collect`, which removes the records that are older than delete_log.retention_days from the delete
- * log of one slot or of all. --force-floor also removes newer records, and so needs confirmation. */
+/* --force-floor also removes records that are not old enough, and so needs confirmation. */
 int ctl_run_delete_log_collect(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -196,7 +191,7 @@ int ctl_run_delete_log_collect(struct ctl *ctl)
     return code;
 }
 
-/* The callback of post_and_show for `full-sync`: prints that the node's replica is being replaced by a full copy. */
+/* The callback of post_and_show for `full-sync`: prints that the node's replica is being replaced by a full install. */
 static int show_full_sync(struct ctl *ctl, const json_t *root)
 {
     struct buf out = BUF_INIT;
@@ -208,7 +203,6 @@ static int show_full_sync(struct ctl *ctl, const json_t *root)
     return ctl_write_and_free(&out);
 }
 
-/* Runs `full-sync SLOT NODE`, which replaces that node's replica of the slot with a copy from the slot's leader. */
 int ctl_run_full_sync(struct ctl *ctl)
 {
     uint64_t slot = 0, node = 0;

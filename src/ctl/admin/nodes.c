@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands that change the cluster: `node ...`, `replica set-count`, `upgrade` and `leader balance`. For a change
- * of nodes, the command first shows the server's plan (a dry run). After confirmation, it requests the change and
- * shows the progress of its job. */
+/* The commands that change the cluster: `node ...`, `replica set-count`, `upgrade` and `leader balance`. */
 #include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/jobs.h"
@@ -208,8 +206,7 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, job != NULL ? job : plan, /* list */ NULL);
     } else if (code == CTL_OK) {
-        /* Print "done: 5 slots moved in 12 s". Omit the duration if it would be negative, or if a time is unknown (0),
-         * as it is without a job. */
+        /* Omit the duration if it would be negative, or if a time is unknown (0), as it is without a job. */
         uint64_t started_ms = jtree_get_u64(job, "started_at", 0);
         buf_printf(&out, "done: %s moved", client_plural(move_count, "slot").text);
         if (jtree_get_u64(job, "ended_at", 0) >= started_ms && started_ms != 0) {
@@ -305,7 +302,6 @@ int ctl_run_node_add(struct ctl *ctl)
     return add_node(ctl, /* replaced_id */ 0, ctl->words[0]);
 }
 
-/* Prints what is left to do after a node has been removed. */
 static void remind_to_erase_disk(const struct ctl *ctl)
 {
     if (!ctl->flags.is_dry_run)
@@ -367,7 +363,6 @@ int ctl_run_node_remove(struct ctl *ctl)
     return code;
 }
 
-/* Runs `replica set-count N`, which changes the number of replicas of each slot. */
 int ctl_run_replica_set_count(struct ctl *ctl)
 {
     uint64_t count = 0;
@@ -407,7 +402,6 @@ static int finalize_upgrade(struct ctl *ctl, bool is_dry_run, json_t **ret_root)
     return ctl_send(ctl, CLIENT_POST, "/v1/admin/upgrade:finalize", body, /* ret_location */ NULL, ret_root);
 }
 
-/* Runs `upgrade finalize`, the last step after all nodes have got a new version. */
 int ctl_run_upgrade_finalize(struct ctl *ctl)
 {
     json_t *root = NULL;
@@ -481,7 +475,6 @@ static int show_balance(struct ctl *ctl, const json_t *root)
     return code;
 }
 
-/* Runs `leader balance`, which has the server spread the leaderships of the slots evenly over the nodes. */
 int ctl_run_leader_balance(struct ctl *ctl)
 {
     json_t *root = NULL;

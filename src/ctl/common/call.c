@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends the requests of lethectl's commands, turns failures into messages and exit codes, and writes the output.
- * command.h describes the functions. */
+/* Sends the requests of lethectl's commands, turns failures into messages and exit codes, and writes the output. */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
@@ -18,7 +17,7 @@
 
 #include "text/jwrite.h"
 
-/* Prints on stderr, with control characters escaped, so that text from a server cannot control the terminal. */
+/* Escapes control characters, so that text from a server cannot control the terminal. */
 static void vprint_stderr(const char *format, va_list args)
 {
     char *text;

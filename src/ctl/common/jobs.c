@@ -109,7 +109,7 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
         client_line_set(&progress_line, jtree_get_text(job, "state", "?"), buf_string(&text));
         buf_done(&text);
 
-        /* Give up if the next poll would come after the deadline. Without --wait, there is no deadline. */
+        /* Without --wait, there is no deadline. */
         if (ctl->flags.has_wait && clock_mono_ms() + pause_ms > deadline_ms) {
             client_line_end(&progress_line);
             code = ctl_fail(CTL_NOT_YET, "job %s is still running; to wait for it: lethectl job wait %s",
@@ -216,8 +216,6 @@ static void add_slot_row(struct client_table *table, const json_t *item)
     struct buf nodes = BUF_INIT, reason = BUF_INIT;
     append_unsuccessful_nodes(json_object_get(item, "nodes"), &nodes);
 
-    /* The server sends the reason as a code. A known code is shown as a phrase: "node_down" becomes "it is down". An
-     * unknown code is shown with spaces in place of its underscores. */
     ctl_append_code_with_spaces(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
 
     ctl_add_u64(table, item, "slot");
@@ -262,7 +260,6 @@ static void append_compaction(const json_t *items, struct buf *out)
         client_table_addf(table, "%s", client_size_text(jtree_get_u64(item, "bytes_before", 0), size));
         client_table_addf(table, "%s", client_size_text(jtree_get_u64(item, "bytes_after", 0), size));
 
-        /* If the server gives a reason, show that in place of the bare result. */
         client_table_addf(table, "%s", jtree_get_text(item, "reason", jtree_get_text(item, "result", "-")));
     }
 
@@ -330,7 +327,6 @@ static int show_check(struct ctl *ctl, const json_t *job)
     return code == CTL_OK ? exit_code_of_check(job) : code;
 }
 
-/* Runs `check`, which has the server compare the replicas of each slot, or only of --slot, and prints the results. */
 int ctl_run_check(struct ctl *ctl)
 {
     json_t *job = NULL;
@@ -383,7 +379,6 @@ static int show_job(struct ctl *ctl, const json_t *job)
     return ctl_write_and_free(&out);
 }
 
-/* Adds a job to the table of `job list`. */
 static void add_job_row(struct client_table *table, const json_t *job)
 {
     struct buf kind = BUF_INIT, time_left = BUF_INIT, started = BUF_INIT;
@@ -424,7 +419,7 @@ static int fetch_job_pages(struct ctl *ctl, const char *path, uint64_t limit, js
         code = ctl_get(ctl, buf_string(&page_path), &page);
         json_array_extend(jobs, json_object_get(page, "jobs"));
 
-        /* The server collects the jobs from all nodes. If one has not answered, say so, and go on without its jobs. */
+        /* The server asks all nodes. If one has not answered, say so, and go on without its jobs. */
         if (ctl_report_unreachable(page) != CTL_OK)
             unreachable_code = CTL_UNREACHABLE;
 
@@ -482,7 +477,7 @@ int ctl_run_job_list(struct ctl *ctl)
     json_t *root = NULL;
     int code = fetch_jobs(ctl, &root), write_code = CTL_OK;
 
-    /* fetch_jobs can fail and still return some jobs. Show them, but exit with its error. */
+    /* After an error, show the jobs that have arrived. */
     if (root != NULL && ctl->is_json) {
         write_code = ctl_write_tree(ctl, root, "jobs");
     } else if (root != NULL) {

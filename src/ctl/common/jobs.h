@@ -19,17 +19,13 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job);
  * reports no progress while a node is down, although the other nodes delete the messages. */
 int ctl_job_percent(const json_t *job);
 
-/* Runs `job list`, which prints a table of the jobs. */
 int ctl_run_job_list(struct ctl *ctl);
 
-/* Runs `job show ID`, which prints the job's current state and results. */
 int ctl_run_job_show(struct ctl *ctl);
 
-/* Runs `job cancel ID`, which cancels the job after the user has confirmed that. */
 int ctl_run_job_cancel(struct ctl *ctl);
 
-/* Runs `job wait ID`, which shows the job's progress until it ends, and then its results. If the job is a check, the
- * exit code is the one that `check` would give. */
+/* If the job is a check, the exit code is the one that `check` would give. */
 int ctl_run_job_wait(struct ctl *ctl);
 
 #endif

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the arguments of commands (slots, nodes, channels, ranges), and builds API paths from them. command.h
- * describes the functions. */
+/* Parses the arguments of commands (slots, nodes, channels, ranges), and builds API paths from them. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -65,7 +64,6 @@ enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_t *ret_en
 {
     size_t len = strcspn(text, "-");
 
-    /* A single seq is both the start and the end of its range. */
     const char *end_text = text[len] == '-' ? text + len + 1 : text;
     if (!number_parse(bytes_of(text, len), INT64_MAX, ret_start) ||
         !number_parse(bytes_of_string(end_text), INT64_MAX, ret_end))

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Plain words for the codes of the API (plain.h). A code is a name such as "node_down", by which the server gives a
- * reason or a state. */
+/* Plain words for the codes of the API (plain.h). */
 #include "ctl/common/plain.h"
 
 #include <inttypes.h>
@@ -91,7 +90,6 @@ void ctl_append_with_plain_reasons(const char *text, struct buf *out)
         if (c != '(')
             continue;
 
-        /* If the text up to the closing parenthesis is the code of a reason, write its words in place of it. */
         size_t len = strcspn(text, "()");
         const char *words = find_words(reasons, ARRAY_LEN(reasons), bytes_of(text, len));
         if (words != NULL && text[len] == ')') {

@@ -44,8 +44,7 @@ static int read_users(const char *path, json_t **ret_users)
     else if (text.len == 0)
         code = ctl_fail(CTL_USAGE, "%s names no user", path);
 
-    /* selection_next_user takes the next line from the front of `lines`. Each earlier line has added one user, so the
-     * size of the array also gives the line number. */
+    /* Each earlier line has added one user, so the size of the array also gives the line number. */
     json_t *users = json_array();
     for (struct bytes lines = buf_bytes(&text), line; code == CTL_OK && selection_next_user(&lines, &line);) {
         const char *mistake = find_mistake(strip_bom_and_cr(line));

@@ -172,12 +172,9 @@ static bool has_line_end(const char *name)
 static int read_given_names(struct ctl *ctl, struct arena *arena, struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    /* Newlines separate the names that are hashed, so a name with one could pass for two names. */
     if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix))
         return ctl_fail(CTL_USAGE, "a name cannot have a line end");
 
-    /* The users come from --from-uid (one name) or --from-uids (a file of names). ctl_build_selector reads that file,
-     * and returns a JSON object with the string "from_uid" or the array "from_uids". */
     json_t *selector = NULL;
     int code = ctl_build_selector(ctl, &selector);
     if (code != CTL_OK)
@@ -268,7 +265,6 @@ struct finding {
     uint64_t replicas;                     /* of the cluster, by the saved keys */
 };
 
-/* Sets a verdict other than "valid", and its reason. */
 static void set_verdict(struct finding *finding, enum verdict verdict, const char *reason)
 {
     finding->verdict = verdict;
@@ -387,9 +383,7 @@ static void append_signers(const struct ctl *ctl, const struct finding *finding,
 }
 
 /* Prints the result of `certificate verify` in plain words: first the verdict, and then what the certificate claims was
- * erased. The claims are printed in two cases (should_show_claims):
- * - The certificate is valid.
- * - Its signatures are correct, but the user gave no --keys with which to check who has signed. */
+ * erased. */
 static int write_finding_text(const struct ctl *ctl, const struct finding *finding)
 {
     const struct certificate *certificate = &finding->certificate;
@@ -490,7 +484,6 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
     return code == CTL_OK ? (int)verdicts[finding.verdict].code : code;
 }
 
-/* `certificate verify FILE`: checks the certificate in FILE, and prints the verdict. */
 int ctl_run_certificate_verify(struct ctl *ctl)
 {
     struct buf keys = BUF_INIT;

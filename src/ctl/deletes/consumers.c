@@ -2,7 +2,6 @@
 /* The commands `consumer list`, `show`, `set` and `remove`. named.c sends the requests and prints the replies. */
 #include "ctl/deletes/named.h"
 
-/* Adds a consumer to the table, with one cell for each of `headings`. */
 static void add_row(struct client_table *table, const json_t *consumer)
 {
     struct buf lag = BUF_INIT, updated = BUF_INIT;

@@ -27,7 +27,6 @@ struct newest {
     bool has_dropped_older;
 };
 
-/* Orders records by time, the newest first. */
 static int compare_records(const void *a, const void *b)
 {
     const struct listed_delete *one = a, *two = b;
@@ -56,13 +55,11 @@ static int add_record(const json_t *record, void *arg)
         (struct listed_delete){jtree_get_u64(record, "deleted_at", 0), alloc_string(buf_string(&json))};
     buf_done(&json);
 
-    /* The array has room for twice the records that will be shown. When it is full, drop the older half. */
     if (newest->count == 2 * newest->limit)
         sort_and_drop_old(newest);
     return CTL_OK;
 }
 
-/* Adds the record of a delete or an edit to the table of `delete-log list`. */
 static void add_row(struct client_table *table, const json_t *record)
 {
     struct buf time = BUF_INIT, ranges = BUF_INIT;
@@ -181,7 +178,6 @@ static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
     return code;
 }
 
-/* `delete-log list [CHANNEL]`: lists the deletes and edits of one channel, or of all. */
 int ctl_run_delete_log_list(struct ctl *ctl)
 {
     struct ctl_channel channel;

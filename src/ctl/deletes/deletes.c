@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `lethectl delete`, which deletes messages of one channel. A dry run first turns the command line into
- * ranges of seqs. Unless --yes is given, the command shows them and asks for confirmation. It then deletes exactly
- * these ranges. So messages that arrive meanwhile are never deleted, and the request can be repeated if its outcome is
- * unknown. */
+/* The command `lethectl delete`, which deletes messages of one channel. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
@@ -99,7 +96,7 @@ static int send_dry_run(struct ctl *ctl, const struct ctl_channel *channel, stru
     struct why why = {0};
     buf_append_string(&body, "{");
     enum err err = append_selection(ctl, &body, &why);
-    if (ctl->flags.is_clamped) /* --clamp: cut off a range that ends after the last seq, instead of failing */
+    if (ctl->flags.is_clamped)
         jwrite_member_bool(&body, "clamp", true);
     if (ctl->flags.is_erasing)
         jwrite_member_bool(&body, "erase", true);
@@ -140,8 +137,7 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
         jwrite_member_bool(&body, "erase", true);
     buf_append_string(&body, "}");
 
-    /* CTL_UNKNOWN means that the delete may or may not have happened. Deleting the same ranges twice is harmless, so
-     * try again. */
+    /* Deleting the same ranges twice is harmless, so try again if the outcome is unknown. */
     int code = post_delete(ctl, channel, &body, ret_json);
     for (int tries = 1; code == CTL_UNKNOWN && tries < TRIES_MAX; tries++) {
         usleep(RETRY_MS * 1000);
@@ -223,7 +219,6 @@ static bool must_send_delete(const struct ctl *ctl, const struct jvalue *dry_run
     return !has_seq_arguments(ctl) || may_be_forgotten;
 }
 
-/* `delete CHANNEL ...`: sends the dry run, asks for confirmation, deletes, and prints the result. */
 int ctl_run_delete(struct ctl *ctl)
 {
     struct ctl_channel channel;
@@ -236,15 +231,11 @@ int ctl_run_delete(struct ctl *ctl)
 
     int code = send_dry_run(ctl, &channel, &dry_run_reply);
     if (code == CTL_OK && (ctl->flags.is_dry_run || !must_send_delete(ctl, dry_run_reply))) {
-        /* The user wants only the dry run, or a real delete would have no effect. Print the reply to the dry run as the
-         * result. */
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", dry_run_reply);
     } else if (code == CTL_OK) {
         const struct jvalue *ranges = client_json_find(dry_run_reply, "ranges");
 
-        /* Without ranges, no selected message exists now, so no confirmation is needed. The request is still sent,
-         * because an earlier delete may have removed these messages. The server records the request, and keeps the
-         * messages deleted even if the earlier delete is undone. */
+        /* Without ranges, no selected message exists now, so no confirmation is needed. */
         if (client_json_count(ranges) > 0)
             code = confirm_delete(ctl, dry_run_reply);
         if (code == CTL_OK)

@@ -8,10 +8,6 @@
  * - a payload of a blocked user, which no node stores,
  * - the names of a user and a channel, and a client_msg_no.
  *
- * The first message is edited twice. Its earlier versions must disappear while the other messages still exist. After
- * the deletes, the first message and that of the blocked user are sent again, and then the user and the channel are
- * erased. The last search also looks for hashes of the payloads.
- *
  * CTL_REFUSED also means that the cluster has failed the drill. */
 #include "base/alloc.h"
 #include "base/hash.h"
@@ -93,8 +89,8 @@ static void append_encodings(struct buf *out, uint64_t number)
     buf_put_le64(out, number);
     buf_put_le64(out, __builtin_bswap64(number));
 
-    /* LEB128 has 7 bits of the number in each byte, the lowest first, and sets the top bit if more bytes follow.
-     * `number` is a hash, and so almost always needs 9 or 10 bytes. These are the first 8, which all have that bit. */
+    /* `number` is a hash, and so almost always needs 9 or 10 bytes in LEB128. These are the first 8, which all have the
+     * continuation bit. */
     for (int i = 0; i < 8; i++)
         buf_put_u8(out, (uint8_t)(number >> 7 * i | 0x80));
 }
@@ -345,7 +341,6 @@ static int wait_until_purged(struct drill *drill)
         code = ctl_fail(CTL_NOT_YET, "delete %s is not purged yet: %s", buf_string(&drill->last_delete_id),
                         buf_string(&text));
 
-    /* Reuse `text` for the report of success. */
     uint64_t took_ms = clock_mono_ms() - began_ms;
     buf_clear(&text);
     buf_append_string(&text, "deleted in 8 ways, and purged on all replicas after ");
@@ -491,8 +486,7 @@ static int erase_versions(struct drill *drill)
      * Raft logs, which must disappear too. */
     uint64_t unused_ms;
     int code = send_batch(drill, /* first */ 0, /* count */ 1, /* expected_accepted */ 1, &unused_ms);
-    /* The server records an edit as a delete of the old payload, and edit_first_message saves the id of that delete in
-     * drill->last_delete_id. Once the delete has a certificate, the old versions must be gone. */
+    /* Once the delete has a certificate, the old versions must be gone. */
     if (code == CTL_OK)
         code = edit_first_message(drill, /* current_version */ 2, /* erases */ true, bytes_of_string("edited"));
     if (code == CTL_OK)
@@ -518,8 +512,7 @@ static int run_steps(struct drill *drill)
         send_batch(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected_accepted */ OLD_MESSAGES, &unused_ms);
     ctl_sleep_ms(PAUSE_MS);
 
-    /* The + 1 adds values[CONFLICTING_PAYLOAD], which follows the regular payloads. The server must refuse its message,
-     * which reuses the client_msg_no of the first message. */
+    /* The + 1 adds values[CONFLICTING_PAYLOAD], which follows the regular payloads. */
     if (code == CTL_OK)
         code = send_batch(drill, /* first */ OLD_MESSAGES, /* count */ NEW_MESSAGES + 1,
                           /* expected_accepted */ NEW_MESSAGES, &drill->second_batch_ms);
@@ -571,7 +564,6 @@ int ctl_run_erase_drill(struct ctl *ctl)
              (const char *)drill.values[CHANNEL_NAME]);
     drill.channel = (struct ctl_channel){.type = 1, .id = drill.channel_id}; /* any type would do */
 
-    /* Prepare the two searches of the data directories: for the values, and for hashes of the payloads. */
     drill.value_search = ctl_search_new((const uint8_t *)drill.values, VALUE_COUNT, PAYLOAD_BYTES);
     drill.hash_search = new_hash_search(&drill);
 

@@ -29,7 +29,6 @@ static const char *state_of(const json_t *hold)
     return json_is_true(is_complete) ? "in force" : "incomplete";
 }
 
-/* Adds a hold to the table, with one cell for each of `headings`. */
 static void add_row(struct client_table *table, const json_t *hold)
 {
     struct buf filter = BUF_INIT, since = BUF_INIT;
@@ -190,11 +189,7 @@ static int preview_and_confirm_lift(struct ctl *ctl)
     return code;
 }
 
-/* `hold lift NAME`: removes a hold. The server then deletes the messages that have expired and that only the hold has
- * kept. So the command first shows their number and asks for confirmation, unless --yes is given. --dry-run only shows
- * the number.
- *
- * An erasure that was stopped by the hold does not resume by itself, so the output reminds the user to repeat it. */
+/* An erasure that was stopped by the hold does not resume by itself, so the output reminds the user to repeat it. */
 int ctl_run_hold_lift(struct ctl *ctl)
 {
     if (ctl->flags.reason == NULL && !ctl->flags.is_dry_run)
@@ -208,7 +203,7 @@ int ctl_run_hold_lift(struct ctl *ctl)
 
     json_t *hold = NULL;
     code = delete_hold(ctl, /* is_dry_run */ false, &hold);
-    if (code == CTL_UNKNOWN) /* the outcome is unknown: print advice */
+    if (code == CTL_UNKNOWN)
         ctl_fail(code,
                  "some slots may still have the hold: repeat the command until it succeeds, or finds no such hold");
 

@@ -6,8 +6,8 @@
 #include "ctl/common/command.h"
 
 /* Searches the selector's channels for the names of its users. Returns an object, which the caller frees:
- * `channel_count`, `empty_channel_count`, and `channels` with at most 100 of them, the empty ones first. Returns NULL if
- * the selector names no user. If the channels cannot be listed, prints the reason and returns JSON null. */
+ * `channel_count`, `empty_channel_count`, and `channels` with at most 100 of them, the empty ones first. Returns NULL
+ * if the selector names no user. If the channels cannot be listed, prints the reason and returns JSON null. */
 json_t *leftovers_find(struct ctl *ctl, const json_t *selector);
 /* Prints a result of leftovers_find on stderr, if it has channels. */
 void leftovers_show(const json_t *leftovers);

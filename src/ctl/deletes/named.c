@@ -9,7 +9,6 @@ static int show_reply(const struct ctl *ctl, const struct ctl_named_kind *kind, 
 {
     const json_t *list = json_object_get(root, kind->list_key);
     if (ctl->is_json)
-        /* With the key of the array, `-o ndjson` prints one item on each line. */
         return ctl_write_tree(ctl, root, list != NULL ? kind->list_key : NULL);
 
     struct client_table *table = client_table_new(kind->headings, kind->headings_count);

@@ -72,8 +72,8 @@ static int show_or_confirm(struct ctl *ctl, const json_t *counts, const char *qu
     return code;
 }
 
-/* `retention set NAME`: creates or replaces a rule, and prints it. A rule can delete messages at once, so a dry run
- * first counts these for the user to confirm. --yes skips that step, and --dry-run stops after the count. */
+/* A rule can delete messages at once, so a dry run first counts these for the user to confirm. --yes skips that step,
+ * and --dry-run stops after the count. */
 int ctl_run_retention_set(struct ctl *ctl)
 {
     int code = CTL_OK;
@@ -107,8 +107,7 @@ static int put_limits(struct ctl *ctl, const struct ctl_channel *channel, bool i
     return code;
 }
 
-/* `retention limit CHANNEL`: replaces the limits of a channel. New limits can delete messages at once, so a dry run
- * first counts these for the user to confirm. --yes skips that step, and --dry-run stops after the count. */
+/* Begins with a dry run, as ctl_run_retention_set does. */
 int ctl_run_retention_limit(struct ctl *ctl)
 {
     struct ctl_channel channel;

@@ -77,7 +77,6 @@ static void append_held(const json_t *counts, struct buf *out)
     buf_append_string(out, ", so there will be no certificate. Repeat this command after the hold is lifted.");
 }
 
-/* `user unblock USER`: makes the cluster accept new messages of a blocked user again. */
 int ctl_run_user_unblock(struct ctl *ctl)
 {
     struct buf path = BUF_INIT, out = BUF_INIT;
@@ -215,7 +214,6 @@ static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_be_re
     return code;
 }
 
-/* `messages delete`: asks for confirmation, and runs a job that deletes the messages that the flags select. */
 int ctl_run_messages_delete(struct ctl *ctl)
 {
     json_t *selector = NULL, *ended_job = NULL;
@@ -345,9 +343,7 @@ static bool can_be_continued(int code, const json_t *start_reply, const json_t *
 /* The main step of `erase`: starts the job, waits for its end, and saves its certificate in --file. After a failure,
  * tells the user how to go on.
  *
- * The salt is kept in FILE.salt, so a repeated command sends the same salt. The server then returns the existing job
- * instead of starting another. So the user can continue an interrupted command by repeating it, but a new job needs
- * FILE.salt to be removed first. */
+ * The user can continue an interrupted command by repeating it, but a new job needs FILE.salt to be removed first. */
 static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
 {
     const char *file = ctl->flags.file;
@@ -361,8 +357,7 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&job_path), &ended_job);
 
-    /* If the job has ended without success, `code` is an error and ended_job is set. The state "held" means that a
-     * legal hold has kept some messages. */
+    /* If the job has ended without success, `code` is an error and ended_job is set. */
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), deadline_ms);
     else if (ended_job != NULL && strcmp(jtree_get_text(ended_job, "state", ""), "held") == 0)
@@ -431,10 +426,6 @@ static int check_erase_flags(const struct ctl *ctl)
     return CTL_OK;
 }
 
-/* `erase`: deletes and purges the selected messages, saves the certificate in --file, and verifies the certificate.
- *
- * The user can resume an interrupted erasure by repeating the command. For that, the first run saves its salt in
- * FILE.salt before it starts the job. A later run sends the same salt, by which the server finds the same job. */
 int ctl_run_erase(struct ctl *ctl)
 {
     const char *file = ctl->flags.file;
@@ -446,8 +437,7 @@ int ctl_run_erase(struct ctl *ctl)
     if (ctl->words_count > 0)
         ctl->flags.from_uid = ctl->words[0];
 
-    /* Read all inputs before anything is deleted. `keys` gets the nodes' public keys from --keys, with which the
-     * certificate is verified at the end. */
+    /* Read all inputs before anything is deleted. */
     if (code == CTL_OK)
         code = ctl_build_selector(ctl, &selector);
     if (code == CTL_OK)
@@ -474,7 +464,6 @@ int ctl_run_erase(struct ctl *ctl)
             ctl_notice("keep %s and %s" CTL_SALT_SUFFIX ": only the salt shows whom the certificate is for", file,
                        file);
             json_t *leftovers = ctl->flags.is_forgetting ? leftovers_find(ctl, selector) : NULL;
-            /* A certificate that has just come from the cluster is trusted even without --keys. */
             code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), /* is_from_cluster */ true, leftovers);
             if (!ctl->is_json)
                 leftovers_show(leftovers);

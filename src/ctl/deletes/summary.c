@@ -50,7 +50,7 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
 /* Appends the lines that describe a single delete or edit. */
 static void append_delete(const struct msg_delete_record *record, struct buf *out)
 {
-    /* If the channel has been removed together with its name ("forgotten"), the channel id in the record is empty. */
+    /* If the channel has been forgotten, the channel id in the record is empty. */
     begin_line("Channel:", out);
     buf_printf(out, "%u/", record->channel.type);
     client_append_printable(record->channel.id.len > 0 ? record->channel.id : bytes_of_string("(forgotten)"), out);
@@ -70,7 +70,6 @@ static void append_delete(const struct msg_delete_record *record, struct buf *ou
         ctl_append_range(record->ranges[i].start, record->ranges[i].end, out);
     }
 
-    /* The id of a delete is its slot and its index in that slot's log. */
     begin_line("Delete:", out);
     buf_printf(out, "%u-%" PRIu64, record->slot, record->log_index);
 }
@@ -87,7 +86,6 @@ static void append_users(const struct certificate_job *job, const struct selecti
     } else if (verified_names == NULL) {
         buf_append_string(out, "users whom the certificate does not name; check a name with --from-uid");
     } else {
-        /* from_uid is a list of names. Each step takes one name off the front of `users`. */
         for (struct bytes users = verified_names->from_uid, name; selection_next_user(&users, &name);) {
             client_append_printable(name, out);
             if (users.len > 0) /* one name per line, because a name can have a comma */

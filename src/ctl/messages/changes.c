@@ -86,9 +86,6 @@ static void handle_event(struct feed_printer *printer)
         buf_append_string(&printer->cursor, client_json_text(data, "cursor", ""));
         printer->is_finished = !printer->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
 
-        /* If this server cannot read some slots, another server may be able to. A count above 0 ends this stream, and
-         * makes read_stream switch servers. The count is ignored for a while after each switch, because a slot that is
-         * down everywhere would otherwise cause constant switching. */
         if (clock_mono_ms() >= printer->no_switch_before_ms)
             printer->unavailable_slot_count = client_json_count(client_json_find(data, "unavailable_slots"));
     }
@@ -98,8 +95,7 @@ static void handle_event(struct feed_printer *printer)
     client_json_free(event);
 }
 
-/* Returns whether the current stream should be read further. If the server cannot read some slots, it is ended, so
- * that read_stream can switch servers. */
+/* Returns whether the current stream should be read further. */
 static bool should_continue(const struct feed_printer *printer)
 {
     return printer->code == CTL_OK && !printer->is_finished && printer->unavailable_slot_count == 0;
@@ -182,7 +178,6 @@ static void read_stream(struct feed_printer *printer)
         printer->code = ctl_fail(ctl_code_of_error(err), "%s", why.text);
     }
 
-    /* on_data has set this count, and ended the stream, if the server has reported slots that it cannot read. */
     if (printer->unavailable_slot_count > 0)
         switch_server(printer, reply.server);
 

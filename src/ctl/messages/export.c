@@ -95,9 +95,7 @@ static int append_channel_state(struct export *export, bool is_gap)
     json_t *reply = NULL;
 
     /* Both facts are in the server's description of the channel. `export --all` already has a description from listing
-     * the channels. Reuse it if its last seq is the last seq of the export. Otherwise fetch a new description.
-     *
-     * A missing description is NULL, which the JSON getters treat like an empty object. */
+     * the channels. Reuse it if its last seq is the last seq of the export. Otherwise fetch a new description. */
     bool can_use_listing = jtree_get_u64(export->listed_description, "last_seq", 0) == export->to_seq;
     int code = can_use_listing ? CTL_OK : fetch_channel_description(export, &reply);
     const json_t *description = can_use_listing ? export->listed_description : reply;
@@ -143,7 +141,6 @@ static void write_item(const struct ctl_item *item, void *arg)
                    strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range", item->start, item->end);
     }
 
-    /* The channel's last line also gets the state that an import must restore, such as the channel's last timestamp. */
     if (item->end == export->to_seq)
         export->code = append_channel_state(export, /* is_gap */ item->gap != NULL);
     if (export->code != CTL_OK)
@@ -187,13 +184,12 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &page);
 
         /* Each page reports the last seq of the whole channel. to_seq (0: not set yet) takes that value from the first
-         * page, unless --end-seq is lower. It never grows, so the export ends even if messages keep arriving. */
+         * page, unless --end-seq is lower. */
         uint64_t last_seq = client_json_u64(page, "last_seq", 0);
         if (export->to_seq == 0 || export->to_seq > last_seq)
             export->to_seq = last_seq;
 
-        /* next_seq is the first seq after the page. write_item leaves any error in export->code, and writes nothing
-         * once that is set. */
+        /* next_seq is the first seq after the page. */
         uint64_t next_seq = ctl_each_seq(page, from_seq, write_item, export);
         has_next_page = client_json_bool(page, "more", false);
         if (has_next_page && next_seq == from_seq)
@@ -206,7 +202,6 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         if (!has_next_page && next_seq <= export->to_seq)
             write_item(&(struct ctl_item){.start = next_seq, .end = export->to_seq, .gap = "skipped"}, export);
 
-        /* Stop at to_seq, even if the channel has newer messages. */
         has_next_page = has_next_page && next_seq <= export->to_seq;
         from_seq = next_seq;
         client_json_free(page);
@@ -271,7 +266,6 @@ static int export_all(struct export *export)
                    client_plural(export->held_channel_count, "channel").text,
                    is_whole_cluster ? "reading them needs the role admin" : "only an export of all channels has them");
 
-    /* An export of the whole cluster ends with the retention rules and blocked users. */
     if (code != CTL_OK || !is_whole_cluster)
         return code;
     buf_clear(&export->line);
@@ -342,8 +336,7 @@ int ctl_run_export(struct ctl *ctl)
 
 /* ---- messages export ------------------------------------------------------------------------------------ */
 
-/* The state of an export that the server streams: one message per line, and the totals at the end. If the connection
- * breaks, the export resumes after the last complete line, at any server. */
+/* The state of an export that the server streams: one message per line, and the totals at the end. */
 struct export_download {
     struct export export;
     struct buf partial_line, cursor; /* cursor: where to resume, from the last message written */

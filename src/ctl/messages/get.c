@@ -25,8 +25,6 @@ void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *
     struct buf json = BUF_INIT;
     arena_init(&arena);
 
-    /* The server sends a payload as base64, as a JSON value such as an object, or as a plain string, which needs no
-     * conversion. */
     if (is_base64) {
         (void)base64_decode(text, &arena, &text); /* invalid base64 is shown as it is */
     } else if (payload != NULL && payload->kind != JVALUE_STRING) {
@@ -83,7 +81,6 @@ static void add_message(struct get_output *output, const struct jvalue *message)
     output->message_count++;
 }
 
-/* Returns the first seq of a range, or the seq of a message. */
 static uint64_t start_seq_of(const struct jvalue *item)
 {
     return client_json_u64(item, "start_seq", client_json_u64(item, "message_seq", 0));
@@ -146,8 +143,8 @@ static void add_item(const struct ctl_item *item, void *arg)
     client_table_addf(output->table, "(%s)", item->gap);
     buf_done(&seqs);
 
-    /* The output is collected both as a table and as JSON. The JSON repeats the server's items. The server sends no
-     * item for skipped seqs, so these appear only in the table. */
+    /* The JSON repeats the server's items. The server sends no item for skipped seqs, so these appear only in the
+     * table. */
     if (item->json != NULL) {
         struct buf *list = strcmp(item->gap, "deleted") == 0 ? &output->deleted : &output->damaged;
         jwrite_comma(list);

@@ -2,9 +2,6 @@
 /* The command `import`: stores messages from a file of JSON lines, over several connections.
  * docs/reference/import.md describes the lines.
  *
- * The main thread parses the input and distributes it to workers. A worker is a thread with one connection that
- * sends one request at a time. Each channel belongs to one worker, so its lines keep their order.
- *
  * A message without a seq gets an import position: the highest timestamp so far in its channel's input, and the number
  * of messages since that timestamp first appeared. The server keeps the highest import position of each channel, and
  * stores only messages above it (msg/apply/original.c). So every request can be repeated, and so can the whole import.
@@ -14,9 +11,7 @@
  * import goes on, except for the lines whose import positions a correction of that line could shift. A second import
  * would store those again (track_stray_line in import_input.c has an example).
  *
- * In a dry run, the server only checks the form of the lines, and the workers predict the results.
- *
- * Settings other than holds are applied last, because they could delete or refuse messages of the input. */
+ * In a dry run, the server only checks the form of the lines, and the workers predict the results. */
 #include "ctl/messages/import.h"
 
 #include "base/alloc.h"
@@ -39,7 +34,6 @@ static void start_workers(struct import *import, size_t count)
         worker->import = import;
         worker->client = client_access_connect(&import->ctl->access);
 
-        /* There are two batches, so that the main thread can fill one while the worker sends the other. */
         worker->filling = alloc_zero(sizeof(struct import_batch));
         worker->spare = alloc_zero(sizeof(struct import_batch));
         worker->max_items_per_request = BATCH_MAX_MESSAGES;
@@ -130,8 +124,7 @@ static int run_import(struct import *import)
     import_read_all(import);
     end_workers(import);
 
-    /* Each worker has set the limits of its own channels. The retention rules and blocked users come last. They are not
-     * set if a line has failed, because they could delete or refuse its message when the user imports it again. */
+    /* Each worker has set the limits of its own channels. The retention rules and blocked users come last. */
     import_apply_settings(import, import->ctl->client, &import->cluster_settings,
                           /* has_failed_lines */ import->counts[FAILED] > 0);
 

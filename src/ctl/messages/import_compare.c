@@ -59,8 +59,8 @@ static struct jvalue *get_with_retries(struct import_worker *worker, struct impo
         if (status == 200 && client_json_read(buf_bytes(&reply.body), &ret, &why) == OK)
             break;
 
-        /* The attempt has failed. If no reply came (status 0) or its JSON was invalid (status 200), the reason is in
-         * `why`. Otherwise the reply has the server's error. */
+        /* If no reply came (status 0) or its JSON was invalid (status 200), the reason is in `why`. Otherwise the reply
+         * has the server's error. */
         buf_clear(&worker->problem);
         if (status == 0 || status == 200)
             buf_append_string(&worker->problem, why.text);
@@ -120,9 +120,8 @@ static bool fetch_stored_fingerprints(struct import_worker *worker, struct impor
         client_url_append_query_u64(&path, "start_seq", from_seq);
         client_url_append_query_u64(&path, "limit", PAGE_MESSAGES);
 
-        /* Skip the messages that are too old to match. import_position.time_ms is the highest timestamp in the
-         * channel's input up to this line (0: none). If an earlier import has stored this line or a later one, the
-         * stored message has at least that timestamp. */
+        /* Skip the messages that are too old to match. If an earlier import has stored this line or a later one, the
+         * stored message is no older than the line's import position. */
         if (item->import_position.time_ms != 0)
             client_url_append_query_u64(&path, "since", item->import_position.time_ms);
 
@@ -172,7 +171,6 @@ void import_settle(struct import_worker *worker, struct import_item *item, enum 
  * The values of the map are numbers, cast to pointers. */
 static enum outcome match_stored(struct map *stored, struct fingerprint line)
 {
-    /* For a message with a client_msg_no, the map leads from its id_hash to its content_hash. */
     if (line.id_hash != 0) {
         uintptr_t stored_content_hash = (uintptr_t)map_find_u64(stored, line.id_hash);
         if (stored_content_hash == 0)
@@ -180,8 +178,8 @@ static enum outcome match_stored(struct map *stored, struct fingerprint line)
         return stored_content_hash == (uintptr_t)line.content_hash ? DUPLICATE : PAYLOAD_DIFFERS;
     }
 
-    /* For the others, it leads from a content_hash to the number of such messages. Each match uses up one of them: if
-     * the input has "ok" three times and the server twice, the third line is DELETED. */
+    /* Each match uses up one of the equal messages: if the input has "ok" three times and the server twice, the third
+     * line is DELETED. */
     uintptr_t unmatched_count = (uintptr_t)map_find_u64(stored, line.content_hash);
     if (unmatched_count == 0)
         return DELETED;

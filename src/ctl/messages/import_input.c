@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the input of `lethectl import`, one JSON object on each line, and hands the lines in batches to the threads
- * that send them to the server. Importing a file again must not store its messages twice. So the lines get import
- * positions (import.c), by which the server recognizes them. Thread: main. */
+ * that send them to the server.
+ * Thread: main. */
 #include "ctl/messages/import.h"
 
 #include "base/alloc.h"
@@ -190,10 +190,7 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
     item.text.end = batch->text.len;
     batch->items[batch->count++] = item;
 
-    /* Remember the highest number of a line that was sent without a seq. The server recognizes such a line only by its
-     * import position. Suppose that line 3 is stray and line 8 is sent. Correcting line 3 could shift the position of
-     * line 8, and a second import would store line 8 again. So the final report tells the user to move line 3 to the
-     * end of the file. */
+    /* print_advice (import_results.c) needs this. */
     if (!import_has_seq(&item))
         import->last_sent_line_without_seq = MAX(import->last_sent_line_without_seq, item.line);
     return true;
@@ -210,8 +207,7 @@ static bool flush_waiting(struct import *import, struct import_target *target)
     bool may_continue = true;
     target->has_flushed = true; /* from now on, no line waits for the channel's first timestamp */
 
-    /* stray_line is the line number of the stray line, or 0 once the lines after it are safe to send. If they are still
-     * unsafe, give up on the rest of the channel. */
+    /* If the lines after a stray line are still unsafe, give up on the rest of the channel. */
     target->is_stopped_by_stray = target->stray_line != 0;
 
     while (target->first_waiting != NULL) {
@@ -367,7 +363,6 @@ static bool must_wait(const struct import *import, const struct import_target *t
     if (import->waiting_bytes > WAITING_MAX_BYTES)
         return false;
 
-    /* If the user corrects the stray line and imports again, lines that were sent now could be stored twice. */
     if (target->stray_line != 0)
         return true;
 
@@ -382,9 +377,8 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
 {
     struct import_item item = begin_item(import, line, target);
 
-    /* Track the channel's last seq according to the input; a line without a seq takes the next seq. This is needed
-     * later, to import retention limits safely: if the server has a higher seq, the channel has messages from
-     * elsewhere, which the limits could delete. */
+    /* Track the channel's last seq according to the input; a line without a seq takes the next seq.
+     * check_no_later_messages (settings.c) needs it. */
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
 
     /* Earlier lines of the channel were given up because of a stray line. This line must not overtake them. */
@@ -395,14 +389,12 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
 
     set_import_position(import, line, &item);
 
-    /* Find out whether the line must wait because of a stray line, so that it is never stored twice. There is no such
-     * risk for a line with a seq, which the server recognizes by that seq, or in a dry run, which stores nothing. */
+    /* A stray line does no harm to a line with a seq, which the server recognizes by that seq, or in a dry run. */
     if (!import_has_seq(&item) && !import_is_dry_run(import))
         track_stray_line(import, &item);
     target->last_line = item.line;
 
-    /* The worker thread does not get the parsed line, so extract now what the worker needs. The fingerprint is a hash
-     * for comparing the line with a stored message. import->text gets the JSON to send. */
+    /* The worker thread does not get the parsed line, so extract now what the worker needs. */
     item.fingerprint = import_fingerprint(line, &import->arena);
     item.is_sender_blocked = is_sender_blocked(import, line);
     buf_clear(&import->text);
@@ -522,8 +514,6 @@ static bool process_line(struct import *import, struct bytes text)
         return true;
     }
 
-    /* A legal hold protects messages from expiry, so it is applied at once. The other settings could delete or refuse
-     * the imported messages, so they are deferred until the messages are stored. */
     if (is_setting(line, "hold"))
         return apply_hold(import, text);
     if (is_setting(line, "block") || is_setting(line, "rule")) {

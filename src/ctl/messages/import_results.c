@@ -116,8 +116,7 @@ static int write_totals_text(const struct import *import, uint64_t elapsed_ms)
     return ctl_write_and_free(&out);
 }
 
-/* Tells the user how many messages were not stored exactly as the input has them, and why. These are the outcomes from
- * RETIMED on, and `notes` has a text for each. */
+/* Tells the user how many messages were not stored exactly as the input has them, and why. */
 static void print_notes(const struct import *import)
 {
     for (enum outcome outcome = RETIMED; outcome < OUTCOMES; outcome++) {
@@ -173,7 +172,7 @@ static void print_advice(const struct import *import)
 
 int import_report(struct import *import, uint64_t started_ms)
 {
-    /* The + 1 prevents a division by 0 when the messages per second are computed. */
+    /* The + 1 prevents a division by 0. */
     uint64_t elapsed_ms = clock_mono_ms() - started_ms + 1;
     int write_code =
         import->ctl->is_json ? write_totals_json(import, elapsed_ms) : write_totals_text(import, elapsed_ms);

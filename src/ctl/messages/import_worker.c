@@ -253,7 +253,6 @@ static bool channel_has_failed_lines(const struct import_target *target)
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool has_failed_lines)
 {
-    /* A setting that may delete messages is applied only with --yes. */
     struct ctl_setting setting = {
         .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import_is_dry_run(import)};
     unsigned tries = 0;
@@ -262,7 +261,6 @@ void import_apply_settings(struct import *import, struct client *client, const s
         const struct deferred_setting *deferred = &list->items[i];
         setting.line = deferred->json;
 
-        /* A setting without a target is for the whole cluster. */
         setting.channel = deferred->target == NULL ? NULL : &deferred->target->channel;
         setting.last_seq = deferred->target == NULL ? 0 : deferred->target->last_seq;
         setting.has_failed_lines = has_failed_lines || channel_has_failed_lines(deferred->target);
@@ -320,7 +318,6 @@ void import_run_worker(void *arg)
         return_batch(worker, batch);
     }
 
-    /* Retention limits come last, because they could delete messages of the input. A failed line holds back only the
-     * limits of its own channel, which import_apply_settings checks by itself. */
+    /* A failed line holds back only the limits of its own channel, which import_apply_settings checks by itself. */
     import_apply_settings(worker->import, worker->client, &worker->retention_limits, /* has_failed_lines */ false);
 }

@@ -99,7 +99,6 @@ static int show_sent(struct ctl *ctl, struct client_reply *reply)
     return code;
 }
 
-/* Runs `send CHANNEL PAYLOAD`, which appends one message to a channel. */
 int ctl_run_send(struct ctl *ctl)
 {
     struct ctl_channel channel;
@@ -177,7 +176,6 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
     return ctl_write_and_free(&out);
 }
 
-/* Runs `edit CHANNEL SEQ PAYLOAD`, which replaces the payload of a stored message. */
 int ctl_run_edit(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -199,8 +197,8 @@ int ctl_run_edit(struct ctl *ctl)
 
     int code = begin_body(ctl, ctl->words[2], &body);
 
-    /* Each edit raises the version of the message, and the server applies an edit only to the version that it expects.
-     * So a retry cannot apply the edit twice. If the user has given no version, fetch the current one. */
+    /* The server applies an edit only to the version that it expects. So a retry cannot apply the edit twice. If the
+     * user has given no version, fetch the current one. */
     if (code == CTL_OK && version == 0)
         code = fetch_version(ctl, buf_string(&path), &version);
     if (code == CTL_OK) {
@@ -292,7 +290,6 @@ static int show_channels(struct ctl *ctl, const char *path)
     return code;
 }
 
-/* Runs `channel list`. The server filters and sorts the channels, so the flags become query parameters. */
 int ctl_run_channel_list(struct ctl *ctl)
 {
     struct buf path = BUF_INIT;

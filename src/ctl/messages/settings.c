@@ -27,7 +27,6 @@ static json_t *copy_non_null_members(const json_t *object, const char *prefix)
     return ret;
 }
 
-/* Returns a new object with the retention limits in a reply. */
 static json_t *limits_of(const json_t *reply)
 {
     return copy_non_null_members(reply, LIMIT_PREFIX);
@@ -72,7 +71,6 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const 
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
 
-    /* Take the limits from `listed`, or else fetch them from `path`. */
     int code = listed != NULL ? CTL_OK : ctl_get(ctl, buf_string(&path), &reply);
     json_t *limits = limits_of(listed != NULL ? json_object_get(listed, "retention") : reply);
     if (json_object_size(limits) > 0)
@@ -124,7 +122,6 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
     json_t *page = NULL, *rules = NULL;
     int code = CTL_OK;
 
-    /* Blocked users come in pages. While `page` is still NULL, the "next" path is that of the first page. */
     while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
         code = ctl_get(ctl, buf_string(&path), &page);
         JTREE_EACH (item, json_object_get(page, "blocks"))
@@ -142,7 +139,6 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
 
 /* ---- import ---------------------------------------------------------------------------------- */
 
-/* Fails the line of the setting, with text as the reason. */
 static int refuse(struct ctl_setting *setting, const char *text)
 {
     buf_append_string(&setting->problem, text);
@@ -225,9 +221,7 @@ static int check_against_existing_take(struct ctl_setting *setting, json_t *exis
     if (setting->already_exists)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
 
-    /* The setting is new. Limits and rules delete messages, so they are set only after all messages are imported. If
-     * other lines have failed, the user has yet to import those again, so refuse the setting for now. A dry run sets
-     * nothing, and may go on. */
+    /* The setting is new. A dry run sets nothing, and may go on after failed lines. */
     if (setting->has_failed_lines && !setting->is_dry_run)
         return refuse(setting, OTHER_LINES_FAILED);
     return CTL_OK;
@@ -364,7 +358,6 @@ static int fetch_blocked_users(struct ctl_setting *setting)
     json_t *page = NULL;
     int code = CTL_OK;
 
-    /* free_page_and_find_next sets `path` to the URL of the next page, or of the first one while `page` is NULL. */
     while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
         code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &page);
         JTREE_EACH (item, json_object_get(page, "blocks"))
@@ -396,14 +389,12 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     if (*user == '\0' || json_object_size(block) != 1)
         return refuse(setting, "'block' must be an object with only 'from_uid'");
 
-    /* There is nothing to do if the user is blocked already. */
     int code = setting->blocked_users == NULL ? fetch_blocked_users(setting) : CTL_OK;
     setting->already_exists = code == CTL_OK && map_find(setting->blocked_users, bytes_of_string(user)) != NULL;
     if (code != CTL_OK || setting->already_exists)
         return code;
 
-    /* Failed lines will be corrected and imported again. They may be messages of this user, which the server would then
-     * refuse, so do not block the user yet. A dry run blocks no one, and may go on. */
+    /* Failed lines may be messages of this user, which a block would refuse. A dry run blocks no one. */
     if (setting->has_failed_lines && !setting->is_dry_run)
         return refuse(setting, OTHER_LINES_FAILED);
 

@@ -46,7 +46,6 @@ static void write_message(struct tail_printer *tail, const struct jvalue *messag
     tail->code = ctl_write_and_free(&out);
 }
 
-/* Shows a message, unless its seq was shown already. */
 static void show_unless_seen(struct tail_printer *tail, const struct jvalue *message)
 {
     uint64_t seq = client_json_u64(message, "message_seq", 0);

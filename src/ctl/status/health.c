@@ -194,7 +194,6 @@ static int wait_until_healthy(struct ctl *ctl)
     return code;
 }
 
-/* Runs `health`: asks each server once, or with --wait, polls until the whole cluster is healthy. */
 int ctl_run_health(struct ctl *ctl)
 {
     if (!ctl->flags.has_wait)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `replica list`: lists every replica of every slot, as known to its leader. Also has the functions
- * for replicas that replicas.h declares. */
+/* The command `replica list`: lists every replica of every slot, as known to its leader. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -140,7 +139,6 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
     output->count++;
 }
 
-/* Runs `replica list`: prints a row for each replica, as a table or as JSON. */
 int ctl_run_replica_list(struct ctl *ctl)
 {
     static const char *const headings[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
@@ -161,8 +159,7 @@ int ctl_run_replica_list(struct ctl *ctl)
                                     .table = client_table_new(headings, ARRAY_LEN(headings)),
                                     .json = ctl->is_json ? json_array() : NULL};
 
-    /* add_replica_row fills output.json if the user wants JSON, and otherwise output.table. Freeing root frees
-     * output.json. */
+    /* Freeing root frees output.json. */
     json_t *root = JTREE_OBJECT({"replicas", output.json});
     ctl_each_replica(slots, add_replica_row, &output);
 

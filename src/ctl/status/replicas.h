@@ -11,7 +11,7 @@ struct ctl_replica {
     uint64_t slot, node;
     uint64_t match_index, applied_index; /* the last log entry that the replica has stored, and that it has applied */
     uint64_t lag;                        /* in log entries */
-    /* The progress of a copy of the slot's data to this replica. All are 0 if no copy runs. */
+    /* The progress of an install on this replica. All are 0 if none runs. */
     uint64_t transfer_bytes, transfer_total_bytes, eta_ms;
     const char *role, *state, *consistency_check_result; /* borrowed from the reply to /v1/slots */
 };

@@ -40,9 +40,7 @@ struct overview {
     bool is_healthy;
 };
 
-/* The callback of ctl_each_replica: adds a replica to the struct replica_totals at arg. The replicas of a leaderless or
- * unseen slot are unknown. For such a slot there is one call, with a placeholder in the state "leaderless" or
- * "unseen". */
+/* The callback of ctl_each_replica: adds a replica to the struct replica_totals at arg. */
 static void add_to_totals(const struct ctl_replica *replica, void *arg)
 {
     struct replica_totals *totals = arg;
@@ -73,7 +71,7 @@ static void add_to_totals(const struct ctl_replica *replica, void *arg)
     totals->lagging[totals->lagging_count++] = *replica;
 }
 
-/* Orders replicas that receive a copy first, and then by lag, the largest first. */
+/* Orders replicas that receive an install first, and then by lag, the largest first. */
 static int compare_worst_first(const void *a, const void *b)
 {
     const struct ctl_replica *one = a, *two = b;
@@ -379,7 +377,7 @@ static void append_nodes(const struct overview *overview, struct buf *out)
 }
 
 /* Appends a table of the replicas that are not up to date, if there are any. They are already sorted, the worst first.
- * Without --wide, the table has only the first rows. TRANSFER is the progress of a copy to the replica. */
+ * Without --wide, the table has only the first rows. TRANSFER is the progress of an install. */
 static void append_lagging(const struct overview *overview, struct buf *out)
 {
     static const char *const headings[] = {">SLOT", ">NODE", "ROLE", "STATE", ">LAG", "TRANSFER"};
