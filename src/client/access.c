@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides which servers and credentials a command line tool uses, from its flags and environment variables, and creates
- * clients with these settings. */
+/* Reads the flags and environment variables for access.h, and creates clients. */
 #include "client/access.h"
 
 #include "client/url.h"
@@ -32,8 +31,7 @@ static const char *flag_or_env(const char *flag, const char *variable)
 
 enum err client_access_init(struct client_access *access, const struct flag_list *servers, struct why *why)
 {
-    /* Without a flag, the servers come from LETHE_SERVER, or else the default is used. The variable can name several
-     * servers: flag_list_add splits its value at the commas. */
+    /* The variable can name several servers: flag_list_add splits its value at the commas. */
     struct flag_list fallback = {.count = 0};
     const char *env_servers = flag_or_env(/* flag */ NULL, "LETHE_SERVER");
     enum err err = OK;

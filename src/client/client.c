@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The HTTP client of the command line tools (client.h). Each client has one libcurl handle, which keeps the
- * connections to all servers open.
- *
- * libcurl repeats a request when a reused connection turns out to be dead. That is wrong for a write, which the
- * server may already have applied, so on_before_send prevents it unless the request may be repeated. */
+ * connections to all servers open. */
 #include "client/client.h"
 
 #include "base/alloc.h"
@@ -367,11 +364,7 @@ static CURLcode treat_503_as_lost_reply(struct client *client, const struct clie
 /* Tries the servers in turn until one answers with a status other than 503. The first 503 reply is saved in *first_503,
  * so that client_call can return it if no server does better.
  *
- * If no server answers, the error tells the caller whether the request may have had an effect:
- *   ERR_IO               no: each server was unreachable, or replied 503
- *   ERR_TIMEOUT          a GET was sent but got no reply, or a streamed reply broke off
- *   ERR_OUTCOME_UNKNOWN  a write was sent but got no reply, so it may have been applied
- *   ERR_TOO_LARGE        a server has replied, but with more than BODY_MAX_BYTES */
+ * The errors are those of client_call. */
 static enum err try_servers(struct client *client, const struct client_request *request, struct client_reply *reply,
                             struct client_reply *first_503, struct why *why)
 {
@@ -439,8 +432,7 @@ enum err client_call(struct client *client, const struct client_request *request
     buf_clear(&reply->faults);
     enum err err = try_servers(client, request, reply, &first_503, &call_why);
 
-    /* try_servers treats a 503 as a failure, and goes on to the next server. If no server has succeeded, return the
-     * first 503 instead of the error, because its body gives a reason.
+    /* If no server has succeeded, return the first 503 instead of the error, because its body gives a reason.
      *
      * But a 503 promises the caller that nothing was changed. So it may replace only the errors for which that is true:
      * ERR_IO (no server has accepted the request) and ERR_TIMEOUT (a GET got no reply). */

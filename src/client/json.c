@@ -27,8 +27,6 @@ static void nul_terminate_strings(struct jvalue *value, struct arena *arena)
 
 enum err client_json_read(struct bytes text, struct jvalue **ret_root, struct why *why)
 {
-    /* A document holds the root value and the memory of the whole tree. The caller gets only a pointer to the root,
-     * from which client_json_free finds the document again. */
     struct document *document = alloc_zero(sizeof(*document));
     struct arena *arena = &document->arena;
     const struct jvalue *root = NULL;
@@ -53,7 +51,7 @@ void client_json_free(struct jvalue *root)
 {
     if (root == NULL)
         return;
-    struct document *document = (struct document *)(void *)root; /* root is its first member */
+    struct document *document = (struct document *)(void *)root;
     arena_done(&document->arena);
     free(document);
 }

@@ -3,8 +3,8 @@
  * the exact bytes of each value. It wraps text/jvalue.h, and also ends each string with a NUL.
  *
  * The getters never fail: if a value is missing or has another type, they return the fallback. Their argument
- * `node`, a JSON value, may be NULL. The caller owns the root; all values in it are borrowed from the root. Thread:
- * any. */
+ * `node`, a JSON value, may be NULL. The caller owns the root; all values in it are borrowed from the root.
+ * Thread: any. */
 #ifndef CLIENT_JSON_H
 #define CLIENT_JSON_H
 

@@ -87,7 +87,6 @@ void client_progress_print(const struct client_progress *progress, uint64_t done
         buf_printf(out, ", %" PRIu64 " s left", (total - done) / units_per_s + 1); /* + 1: never "0 s left" */
 }
 
-/* Formats the progress and passes it to client_line_set, which decides whether to show it now. */
 static void draw(struct client_progress *progress, uint64_t done, const char *state)
 {
     struct buf text = BUF_INIT;

@@ -64,14 +64,13 @@ static size_t width_of_character(uint32_t code)
     return is_in_spans(double_width, ARRAY_LEN(double_width), code) ? 2 : 1;
 }
 
-/* Returns how many columns UTF-8 text takes on a terminal, so that cells can be aligned. A character takes 0, 1 or 2
- * columns. An invalid byte counts as one. */
+/* Returns how many columns UTF-8 text takes on a terminal, so that cells can be aligned. An invalid byte counts as
+ * one. */
 static size_t width_of(const char *text)
 {
     size_t width = 0;
     while (*text != '\0') {
-        /* Decode one character of UTF-8. If 1, 2 or 3 bytes follow, the first byte has 5, 4 or 3 bits of the code
-         * point. Each following byte has the form 10xxxxxx, and adds 6 bits. */
+        /* Decode one character of UTF-8. */
         uint8_t first_byte = (uint8_t)*text++;
         unsigned bytes_left = continuation_bytes(first_byte);
         uint32_t code = bytes_left == 0 ? first_byte : first_byte & (0x3fu >> bytes_left);
@@ -142,7 +141,6 @@ void client_table_print(const struct client_table *table, struct buf *out)
     size_t widths[COLUMNS_MAX] = {0};
     assert(table->cells_count % table->columns == 0);
 
-    /* Each column is as wide as its widest cell. */
     for (size_t i = 0; i < table->cells_count; i++) {
         size_t width = width_of(table->cells[i]);
         if (width > widths[i % table->columns])

@@ -69,7 +69,6 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
     if (!is_host(host, host_len, is_v6) || lacks_closing_bracket)
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' is not host:port", text);
 
-    /* This gives the default port if nothing follows the host, and 0 if the port is invalid. */
     server.port = parse_port_suffix(at + host_end, host_port_len - host_end);
     if (server.port == 0)
         return why_set(why, ERR_BAD_PARAMETER, "the port of server '%.100s' is not a number from 1 to 65535", text);
