@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Loads the configuration of lethed (config.h): applies the defaults, the file, the environment and the flags in
- * this order, and then checks the result. */
+/* Applies the layers of the configuration in their order, and checks the result. */
 #include "config/config.h"
 
 #include <stdlib.h>
@@ -60,7 +59,6 @@ enum err config_load(int argc, char *const *argv, char *const *environment, stru
     if (err == OK)
         err = config_rules_check(ret_config, why);
 
-    /* Choose the defaults that depend on this machine's processors and memory. */
     if (err == OK)
         config_fit_machine(ret_config, process_get_limits(/* path prefix for /proc and /sys */ ""));
     return err;

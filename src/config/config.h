@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The configuration of lethed. The options of config/options.h are set from defaults, a YAML file, the environment and
- * flags; later layers override earlier ones.
+/* The configuration of lethed. These layers set the options of config/options.h:
  *
  *   file   --config FILE or LETHE_CONFIG; keys as printed by --print-config; unknown keys are errors
  *   env    LETHE_ and the key in capitals, with underscores for dots: LETHE_HTTP_LISTEN. With the suffix
  *          _FILE, the value is read from that file
  *   flags  --http-listen X, --http-listen=X, --set http.listen=X; --data-dir is --node-data-dir
  *
- * Only cmd/lethed calls this module; it passes plain structs of options to the others. Thread: main. */
+ * Thread: main. */
 #ifndef CONFIG_CONFIG_H
 #define CONFIG_CONFIG_H
 

@@ -81,7 +81,7 @@ static enum err load_variable(struct config *config, const char *variable, struc
 {
     size_t name_len = strcspn(variable, "=");
     const char *value = variable[name_len] == '=' ? variable + name_len + 1 : "";
-    if (is_non_option_name(variable, name_len)) /* such as LETHE_TOKEN, which is for lethectl */
+    if (is_non_option_name(variable, name_len))
         return OK;
 
     /* Look up the whole name first, because an option's own name can end in _FILE, as LETHE_AUTH_TOKENS_FILE does.

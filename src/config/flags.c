@@ -43,7 +43,7 @@ static enum err set_key_value(const struct flag *flag, const char *pair, struct 
         return why_set(why, ERR_BAD_CONFIG, "--set needs KEY=VALUE, not '%.60s'", pair);
 
     char *key = alloc_string_len(pair, key_len);
-    enum config_option option = config_table_find(key); /* CONFIG_OPTIONS_COUNT if there is none */
+    enum config_option option = config_table_find(key);
     enum err err = option == CONFIG_OPTIONS_COUNT
                        ? config_table_unknown(key, why)
                        : config_table_set(flag->target, option, pair + key_len + 1, CONFIG_FLAG, why);
@@ -119,8 +119,7 @@ enum err config_flags_load(struct config *config, int argc, char *const *argv, e
     if (err != OK)
         return why_set(why, ERR_BAD_CONFIG, "%s", parse_why.text);
 
-    /* If several actions are requested, as by "--check-config --help", the one that comes last in enum config_action
-     * wins. So search backwards from the last, CONFIG_VERSION, to CONFIG_RUN, which needs no flag. */
+    /* The last in enum config_action wins, so search backwards. */
     *ret_action = CONFIG_VERSION;
     while (*ret_action != CONFIG_RUN && !line.is_action_requested[*ret_action])
         (*ret_action)--;
@@ -131,7 +130,6 @@ enum err config_flags_load(struct config *config, int argc, char *const *argv, e
 
 void config_print_help(struct buf *out)
 {
-    /* The help shows each option's value as its default, so it needs a configuration with only defaults. */
     struct config config = {0};
     struct command_line line;
     config_table_set_defaults(&config);

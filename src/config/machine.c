@@ -12,7 +12,7 @@ enum {
     CONNECTION_BYTES = 32 << 10, /* memory to allow for each HTTP connection */
     /* Memory to allow for each thread. A thread can hold a few large requests or blocks that no other limit counts. */
     THREAD_MEMORY_BYTES = 256 << 20,
-    BASE_MEMORY_BYTES = 128 << 20, /* what even the smallest node needs besides its readers */
+    BASE_MEMORY_BYTES = 128 << 20, /* what even the smallest node needs besides its read threads */
     MEMORY_PER_READ_THREAD_BYTES = 64 << 20,
     READ_THREADS_LEAST = 2,
     HTTP_THREADS_MOST = 32,
@@ -53,13 +53,12 @@ void config_fit_machine(struct config *config, struct process_limits limits)
     uint64_t affordable_threads = MIN(limits.processors / 2, machine_bytes / THREAD_MEMORY_BYTES);
     config->store_threads = (uint32_t)clamp(affordable_threads, STORE_THREADS_LEAST, STORE_THREADS_MOST);
 
-    /* An iterator of RocksDB holds a block of each sorted run, and a block can be as large as a message. No budget counts
-     * that memory, so the number of readers must limit it. */
+    /* An iterator of RocksDB holds a block of each sorted run, and a block can be as large as a message. No budget
+     * counts that memory, so the number of read threads must limit it. */
     uint64_t spare_bytes = machine_bytes - MIN(machine_bytes, BASE_MEMORY_BYTES);
     config->read_threads_max =
         (uint32_t)clamp(spare_bytes / MEMORY_PER_READ_THREAD_BYTES, READ_THREADS_LEAST, UINT32_MAX);
 
-    /* A write passes through several buffers, and each of them may grow to this size. */
     config->buffer_bytes = clamp(machine_bytes / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);
 
     /* config->memory_bytes is the memory for caches only. If the operator has left it at 0, use a quarter of the

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of all options. It defines their fields and defaults in struct node_options, struct http_options and
- * struct config, what a reload applies, the keys of the file, the environment variables, the flags, the range checks,
- * --print-config and conf/lethe.yaml. Other modules can include it without linking src/config.
+/* The table of all options. Other modules can include it without linking src/config.
  *
  * A row begins with the module that reads the option:
  *   NODE     a field of struct node_options. Outside the loop, read a RELOAD option with TUNED

@@ -280,7 +280,6 @@ static bool is_origin(const char *text)
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
     static const char scheme_characters[] = "abcdefghijklmnopqrstuvwxyz0123456789+-.";
 
-    /* The scheme begins with a letter, and is followed by "://". */
     size_t scheme_len = strspn(text, scheme_characters);
     if (strchr(letters, text[0]) == NULL || !starts_with(text + scheme_len, "://"))
         return false;
@@ -382,8 +381,8 @@ enum err config_rules_check(struct config *config, struct why *why)
     if (err == OK)
         err = check_origins(&config->cors_origins, why);
 
-    /* Each listening address that other machines can reach needs authentication: tokens for the two HTTP addresses,
-     * and TLS for the address at which other nodes connect. The quoted option is what the error advises to set. */
+    /* Each listening address that other machines can reach needs authentication: tokens for HTTP, and TLS between
+     * nodes. */
     bool has_tokens = config->tokens_file[0] != '\0';
     bool has_cluster_tls = config->cluster_tls_certificate[0] != '\0';
     if (err == OK)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses, checks and prints the values of the server's configuration options, which options.h lists. The file, the
- * environment and the flags all set options through config_table_set. */
+/* Parses, checks and prints the values of the server's configuration options, which options.h lists. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -64,9 +63,8 @@ static const char *nearest_key(const char *key)
     if (strlen(key) > KEY_MAX_BYTES)
         return NULL; /* far longer than any real key */
 
-    /* The distance of two keys is the number of characters to edit. best_distance begins as the largest distance
-     * that is still worth a suggestion, which is higher for a long key. The first candidate may equal it; a later
-     * one must be closer. */
+    /* best_distance begins as the largest distance that is still worth a suggestion, which is higher for a long key.
+     * The first candidate may equal it; a later one must be closer. */
     const char *ret = NULL;
     size_t best_distance = MAX(strlen(key) / 3, SIMILAR_DISTANCE);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
@@ -123,7 +121,6 @@ static bool parse_with_unit(enum config_type type, const char *text, uint64_t *r
  * "1500ms". Zero is printed in the smallest unit. */
 static void print_with_unit(enum config_type type, uint64_t value, struct buf *out)
 {
-    /* Begin with the smallest unit, and go through the list in ascending order. */
     const struct config_unit *best = config_table_types[type].units;
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
         bool is_exact = value != 0 && value % unit->factor == 0; /* 0 would otherwise be printed as "0TiB" */

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: the table of options as an array, and the parsing of values. Each layer (yaml.c, env.c,
- * flags.c) finds the option and passes its text to config_table_set. Thread: main. */
+/* Private to the module: the table of options as an array, and the parsing of values. Thread: main. */
 #ifndef CONFIG_TABLE_H
 #define CONFIG_TABLE_H
 

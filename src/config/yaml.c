@@ -44,7 +44,6 @@ static enum err fail_at_event(struct loader *loader, const char *sentence)
     return add_position_to_error(loader, why_set(loader->why, ERR_BAD_CONFIG, "%s", sentence));
 }
 
-/* Returns whether the event defines a YAML anchor (&name). */
 static bool has_anchor(const yaml_event_t *event)
 {
     if (event->type == YAML_SCALAR_EVENT)
@@ -66,7 +65,6 @@ static enum err next_event(struct loader *loader)
     if (!loader->has_event) {
         assert(loader->parser.error != YAML_MEMORY_ERROR);
 
-        /* libyaml counts lines and columns from 0, and editors from 1. */
         const yaml_mark_t *mark = &loader->parser.problem_mark;
         return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s", loader->file_name, mark->line + 1,
                        mark->column + 1, loader->parser.problem != NULL ? loader->parser.problem : "not YAML");
