@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses addresses and resolves host names without blocking the event loop.
+/* Parses addresses and resolves host names without blocking the loop.
  *
  * getaddrinfo(3) cannot be cancelled, and may take half a minute if no name server answers. So each lookup runs in a
  * detached thread, which posts the result to the loop (net_post). The code that started the lookup and the thread
@@ -187,7 +187,6 @@ static void *lookup_thread(void *arg)
     if (err != OK) /* AI_ADDRCONFIG finds nothing in a container that has only a loopback address */
         err = look_up(lookup->text, 0, &found, &why);
 
-    /* Post under the lock, so that the lookup cannot be cancelled and the loop freed in between. */
     mutex_lock(&lookup->lock);
     lookup->err = err;
     lookup->why = why;
@@ -206,7 +205,6 @@ static void *lookup_thread(void *arg)
 struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, net_on_addresses *on_done, void *arg,
                                        struct net_addresses *ret, enum err *ret_err, struct why *why)
 {
-    /* A numeric address needs no thread. */
     *ret_err = look_up(text, AI_NUMERICHOST, ret, why);
     if (*ret_err == OK)
         return NULL;

@@ -2,18 +2,8 @@
 /* Decides whether to accept a new connection between two nodes. Both sides check each other's HELLO by the same rules,
  * the accepting side first. The reason for a refusal is sent to the other side, so both logs have it.
  *
- * First, both nodes must belong to the same cluster, or one of them to no cluster yet (wire/identity.h). A blank node
- * has only provisional ids, for itself and for the others, so both sides then use names instead.
- *
- * A node whose data directory was emptied, copied or restored from an old copy does not know which votes it gave and
- * which entries it acknowledged, so it must not take part under its old id. A HELLO has the sender's incarnation, its
- * start counter, and a nonce for each recent start. Peers recognize such a node by
- *   - another incarnation
- *   - a start counter lower than the last one
- *   - the same start counter with another nonce
- *   - a higher start counter, if the nonce of the last start that the peer has seen is not among the recent ones
- * For this to work after the peer restarts, on_peer_learn stores these values durably before a connection opens in
- * either direction. */
+ * README.md lists the refusals. To recognize an old data directory even after this node restarts, on_peer_learn stores
+ * the values of a HELLO durably before a connection opens in either direction. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -271,7 +261,6 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
         return net_count_refusal(net, NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY);
     }
 
-    /* An old copy may have been started so often that its counter has passed seen_boot. */
     if (!remembers_last_seen_start(peer, seen_boot, hello)) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s does not know its own start %" PRIu64
@@ -404,8 +393,8 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
     return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
 }
 
-/* Calls on_contacted if a node of some cluster has connected and regards this node as a member. A blank node thus
- * learns that a cluster exists, and does not create another one. is_compatible: check_compatible has passed. */
+/* Calls on_contacted if a node of some cluster has connected and regards this node as a member. is_compatible:
+ * check_compatible has passed. */
 static void report_inbound(struct net *net, const struct hello *hello, bool is_compatible)
 {
     bool is_probe = hello->to == 0; /* it only asks which node listens here */
@@ -436,15 +425,13 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* Call report_inbound even if the check has failed: a restore may rename the nodes, and a node from before or after
-     * that restore must be noticed although it uses the wrong name. */
+    /* Call report_inbound even if the check has failed, for the sake of relatives. */
     err = check_compatible(net, hello, expected, why);
     if (expected == NULL)
         report_inbound(net, hello, /* is_compatible */ err == OK);
     if (err != OK)
         return err;
 
-    /* The sender must not belong to another cluster, and both sides must agree on their ids. */
     err = check_cluster_identity(net, hello, why);
     if (err == OK && has_ids)
         err = check_ids(net, hello, peer, why);

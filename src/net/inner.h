@@ -124,8 +124,8 @@ MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hel
                                   struct net_peer **ret_peer, struct why *why);
 /* Counts a refused handshake for net_get_status. Returns err, so that the caller can return the result. */
 enum err net_count_refusal(struct net *net, enum net_refusal refusal, enum err err);
-/* Returns whether the HELLO is from a relative of this node's cluster: a restore has made one of the two clusters from
- * the other. With TLS, the node must have a TLS certificate for its name. */
+/* Returns whether the HELLO is from a relative of this node's cluster. With TLS, the node must have a TLS certificate
+ * for its name. */
 bool net_greet_is_relative(const struct net_link *link, const struct hello *hello);
 
 /* ---- probe.c --------------------------------------------------------------------------------------- */

@@ -14,10 +14,7 @@
  *
  * If the bufferevent has nothing buffered, frames are written directly to the socket, which saves a pass through
  * epoll. Data that the socket does not take goes to the bufferevent, at most NET_AHEAD_BYTES plus one frame, so that
- * urgent frames can overtake the rest of the queue. With TLS everything goes through the bufferevent.
- *
- * The owner may close a link in its own callbacks. The link is then freed after the callback has returned
- * (is_in_callback, is_closed). */
+ * urgent frames can overtake the rest of the queue. With TLS everything goes through the bufferevent. */
 #include "net/link.h"
 
 #include <errno.h>
@@ -44,7 +41,6 @@ enum { DIRECT_READ_BYTES = 64 * 1024 };
 /* Frees the link now. While a callback of the link may be running, use net_link_free instead. */
 static void link_destroy(struct net_link *link)
 {
-    /* An inbound link counts as pending until its handshake has succeeded. */
     if (!link->is_outgoing && !link->was_opened)
         link->net->pending_count--;
 
@@ -123,7 +119,6 @@ static enum err handle_ping_or_pong(struct net_link *link, const struct frame *f
     if (err != OK)
         return err;
 
-    /* If this node made the connection, the frame is the PONG for one of its pings. */
     if (link->is_outgoing) {
         uint64_t now_us = clock_mono_us();
         if (link->peer != NULL && sent_us <= now_us)
@@ -222,7 +217,7 @@ static void on_read(struct bufferevent *bev, void *arg)
 
     record_received_bytes(link, evbuffer_get_length(input));
 
-    /* libevent reads at most LIBRARY_READ_BYTES at a time. If it got that much, the socket probably has more. */
+    /* If libevent got as much as it reads at a time, the socket probably has more. */
     bool socket_may_have_more = link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
     if (link->state == NET_LINK_ENDING) /* ignore data after a refusal */
         (void)evbuffer_drain(input, evbuffer_get_length(input));
@@ -447,7 +442,6 @@ void net_link_open(struct net_link *link)
     assert(link->state == NET_LINK_GREETING);
     link->state = NET_LINK_OPEN;
 
-    /* An inbound link is no longer pending. */
     if (!link->is_outgoing && !link->was_opened)
         link->net->pending_count--;
     link->was_opened = true;
@@ -497,8 +491,7 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
     if (link->state != NET_LINK_OPEN || link->is_closed)
         return;
 
-    /* The fast path bypasses libevent. Each round collects some frames in the staging buffer direct_output, and writes
-     * them to the socket. If the socket fills up, write_direct_output hands the rest to libevent. */
+    /* Each round collects some frames in the staging buffer direct_output, and writes them to the socket. */
     struct evbuffer *output = bufferevent_get_output(link->bev);
     for (unsigned round = 0; round < WRITE_ROUNDS_MAX; round++) {
         if (evbuffer_get_length(output) > 0)
@@ -529,8 +522,6 @@ void net_link_write(struct net_link *link, struct bytes bytes)
         return;
     }
 
-    /* Nothing waits, so try to write straight to the socket, through the staging buffer direct_output. What the socket
-     * does not take, or with TLS everything, moves to the output buffer. */
     int failed = evbuffer_add(link->direct_output, bytes.data, bytes.len);
     assert(failed == 0);
     (void)write_direct_output(link);
@@ -542,7 +533,6 @@ void net_link_write_last(struct net_link *link, struct bytes bytes)
     bufferevent_setwatermark(link->bev, EV_WRITE, 0, 0);
     net_link_write(link, bytes);
 
-    /* net_link_check closes an ENDING link NET_GOODBYE_MS after wait_began_ms, so restart that clock. */
     link->state = NET_LINK_ENDING;
     link->wait_began_ms = clock_mono_ms();
 
@@ -622,8 +612,7 @@ void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms)
         check_open_link(link, now_ms);
         return;
     case NET_LINK_ENDING:
-        /* This node has sent a refusal, and has reset wait_began_ms to that time. The other side gets NET_GOODBYE_MS to
-         * read the refusal and hang up. */
+        /* The other side gets NET_GOODBYE_MS to read the refusal and hang up. */
         if (now_ms >= link->wait_began_ms + NET_GOODBYE_MS)
             close_with_reason(link, NET_CLOSE_REFUSED, ERR_CLOSED, "the handshake was refused");
         return;

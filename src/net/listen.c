@@ -96,15 +96,14 @@ static enum err on_inbound_frame(struct net_link *link, const struct frame *fram
     return net_peer_receive(link->peer, link, frame, why);
 }
 
-/* Called after the TLS handshake of an inbound link. There is nothing to do, because the connecting side sends the
- * first frame. */
+/* There is nothing to do, because the connecting side sends the first frame. */
 static void on_inbound_connected(struct net_link *link)
 {
     (void)link;
 }
 
-/* Called when an inbound link has room for more data. There is nothing to do, because such a link has no send
- * queue: this node sends on the links that it has made itself. */
+/* There is nothing to do, because an inbound link has no send queue: this node sends on the links that it has made
+ * itself. */
 static void on_inbound_writable(struct net_link *link)
 {
     (void)link;
@@ -212,7 +211,6 @@ static void on_accept_error(struct evconnlistener *listener, void *arg)
     net_timer_set(&net->accept_timer, NET_ACCEPT_PAUSE_MS);
 }
 
-/* Resumes accepting connections, NET_ACCEPT_PAUSE_MS after on_accept_error. */
 static void on_accept_pause_over(void *arg)
 {
     struct net *net = arg;

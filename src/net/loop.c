@@ -58,7 +58,6 @@ static void *libevent_realloc(void *ptr, size_t size)
     return alloc_resize(ptr, size == 0 ? 1 : size, 1);
 }
 
-/* Passes libevent's own messages on to the node's log. */
 static void on_libevent_log(int severity, const char *text)
 {
     if (severity == EVENT_LOG_DEBUG)
@@ -96,7 +95,6 @@ static enum err loop_open(struct net_loop *loop, struct why *why)
     if (loop->base == NULL)
         return why_set(why, ERR_IO, "cannot create an event loop: %s", strerror(errno));
 
-    /* Both events only end the loop's wait: one when net_loop_wake writes to the eventfd, the other as a timer. */
     loop->wake_event = event_new(loop->base, loop->event_fd, EV_READ | EV_ET | EV_PERSIST, on_wake_event, NULL);
     loop->deadline_event = event_new(loop->base, /* fd */ -1, /* events */ 0, on_wake_event, NULL);
     if (event_add(loop->wake_event, NULL) != 0)
@@ -194,8 +192,7 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
     loop_poll(loop, /* may_wait */ deadline_ms > now_ms && !atomic_load(&loop->is_turn_wanted));
     atomic_store(&loop->is_asleep, false);
 
-    /* One poll reads only a few KiB from a TLS connection. If more data may be waiting, the connection's read callback
-     * sets may_have_more_input. Fetch that data now, so that the next turn handles it all together. */
+    /* Fetch what may still wait in TLS connections, so that the next turn handles it all together. */
     for (unsigned i = 1; i < POLLS_MAX && loop->may_have_more_input; i++)
         loop_poll(loop, /* may_wait */ false);
 
@@ -275,12 +272,10 @@ void net_loop_wake(struct net_loop *loop)
     if (was_wanted) /* an earlier call has requested a turn that has not begun yet */
         return;
 
-    /* Only the first thread that finds the loop asleep needs the system call. */
     bool was_asleep = atomic_exchange(&loop->is_asleep, false);
     if (!was_asleep)
         return;
 
-    /* Any write to the eventfd ends the loop's epoll_wait. */
     uint64_t one = 1;
     ssize_t put;
     do {
@@ -327,7 +322,6 @@ struct event_base *net_loop_base(struct net_loop *loop)
 
 /* ---- timers ------------------------------------------------------------------------------------- */
 
-/* Called by libevent when a net_timer expires. */
 static void on_timer_event(evutil_socket_t fd, short what, void *arg)
 {
     (void)fd, (void)what;

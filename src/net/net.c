@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The entry points of the network between the nodes of a cluster (net.h). This file starts and stops the network, keeps
- * a record of each other node, queues outgoing data, and reports the status. peer.c manages the connections to each
+/* The entry points of the network between the nodes of a cluster (net.h). peer.c manages the connections to each
  * node. */
 #include "net/net.h"
 
@@ -163,8 +162,7 @@ static enum err check_options(const struct net_options *options, struct why *why
  * each earlier one, newest first. */
 static void copy_start_nonces(struct net *net, const struct net_options *options)
 {
-    /* options->starts has the nonce of this start, followed by the earlier ones. If it is empty, choose a nonce
-     * here. */
+    /* If the caller has no nonce, choose one here. */
     if (options->starts_count == 0) {
         random_fill(net->nonce, sizeof(net->nonce));
         return;
@@ -499,7 +497,6 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
            kind == FRAME_CLOCK || kind == FRAME_NOTIFICATION);
     assert(body.len <= frame_max_bytes(kind));
 
-    /* Choose the connection: installs have their own. */
     enum hello_lane lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
     struct net_outlet *outlet = outlet_for_sending(net, to, lane);
     if (outlet == NULL)

@@ -2,9 +2,6 @@
 /* Connections between the nodes of a cluster. Each node connects to every other node and sends on that connection; it
  * receives on the connections that the others make.
  *
- * Delivery is not reliable: when a connection breaks, packets and frames that were already accepted for sending may
- * be lost.
- *
  * Thread: the one that runs options.loop, unless a function says otherwise; before that loop starts and after it has
  * ended, any one thread. Callbacks run in the loop's thread, and never inside a function below, except on_peer_down
  * inside net_set_members and net_set_identity. */
@@ -84,9 +81,9 @@ struct net_events {
     /* Returns this node's standing, for a HELLO. Must not call functions of this module. NULL: CLUSTER_UNUSED. */
     struct cluster_standing (*get_standing)(void *arg);
     /* Called when a node that belongs to a cluster connects and regards this node as a member. A blank node thus learns
-     * that the cluster exists, and that it must not create a new one. The handshake may still be refused. If that node
-     * is not a member here, the call is repeated several times a second while it stays connected. Must not call
-     * functions of this module. May be NULL. */
+     * that it must not create a new cluster. The handshake may still be refused. If that node is not a member here, the
+     * call is repeated several times a second while it stays connected. Must not call functions of this module. May be
+     * NULL. */
     void (*on_contacted)(node_id from, const char *name, const struct cluster_identity *identity, void *arg);
     /* Called when this node refuses a blank node because the member with its name is known to have a different data
      * directory. May replace the text of `why`. Must not call functions of this module. May be NULL. */
@@ -130,7 +127,6 @@ struct net_options {
     uint64_t handshake_ms, ping_ms, silent_ms;
 };
 
-/* Sets defaults. */
 void net_options_init(struct net_options *options);
 
 /* Listens, and connects to the members once the loop runs.

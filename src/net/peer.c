@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Manages the connections with one peer.
  *
- * The *owner* is here the user of this module (net->events).
- *
  * A peer has an outlet for each lane: MAIN is always connected, and INSTALL only while there are frames to send.
  * peer->inbound has the links that the peer made to this node. States of an outlet:
  *
@@ -14,8 +12,8 @@
  * previous addresses are tried. If no address answers, the remote IP of the peer's inbound link is tried. When a
  * connection breaks, its send queue is cleared.
  *
- * A peer is up while the MAIN links in both directions are open, unless it is a newer peer. update_up_state tells
- * the owner of each change. The owner must not remove the peer while it is being told (see net_set_members). */
+ * A peer is up while the MAIN links in both directions are open, unless it is a newer peer. on_peer_up and on_peer_down
+ * must not remove the peer (see net_set_members). */
 #include <event2/buffer.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -65,7 +63,6 @@ static void outlet_back_off(struct net_outlet *outlet, const char *detail)
     net_sendq_clear(&outlet->sendq);
     outlet->state = NET_OUTLET_BACKOFF;
 
-    /* backoff_ms doubles with each failure. The first few failures are not worth a warning. */
     bool has_failed_repeatedly = outlet->backoff_ms >= WARN_FROM_MS;
 
     /* The delay is random, so that nodes do not retry in step. */
@@ -120,7 +117,6 @@ static bool outlet_add_inbound_address(struct net_outlet *outlet)
 
     if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX)
         return false;
-    /* Combine the link's remote IP with the port of the peer's configured address. */
     if (!net_address_of_inbound(in->remote, peer->address, &address))
         return false;
 
@@ -179,8 +175,6 @@ static void outlet_start(struct net_outlet *outlet)
     outlet->address_index = 0;
     outlet->state = NET_OUTLET_RESOLVING;
 
-    /* A host name starts a lookup, after which on_addresses continues. A numeric address needs none: outlet->addresses
-     * or err is set at once. */
     outlet->lookup =
         net_address_resolve(peer->net->loop, peer->address, on_addresses, outlet, &outlet->addresses, &err, &why);
     if (outlet->lookup != NULL)
@@ -235,8 +229,8 @@ static bool is_from_own_cluster(const struct net *net, const struct hello *hello
     return has_same_name && (cluster_identity_is_same(own, theirs) || is_only_self_blank);
 }
 
-/* This node has connected to a peer's address, and the node there has refused its HELLO. Logs the reason, tells the
- * owner, and closes the link. on_outlet_closed then arranges the next attempt. */
+/* This node has connected to a peer's address, and the node there has refused its HELLO. Logs the reason, tells
+ * src/node, and closes the link. on_outlet_closed then arranges the next attempt. */
 static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_reply *reply)
 {
     struct net_link *link = outlet->link;
@@ -254,13 +248,11 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
     outlet->is_refused = has_expected_name || !outlet_ensure_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
-    /* The owner acts on a refusal that is reported with is_by_peer, even on "you were removed from the cluster". A node
+    /* src/node acts on a refusal that is reported with is_by_peer, even on "you were removed from the cluster". A node
      * of another cluster must not have that power, so its refusal is reported without the flag. */
     bool is_by_peer = is_from_own_cluster(link->net, &reply->hello);
     net_report_refused(link->net, outlet->peer->id, is_by_peer, reply->err, why.text);
 
-    /* Tell the owner if the refusing node belongs to a relative of this cluster. The owner compares the `standing` of
-     * both clusters (wire/identity.h) to decide which one stops. */
     const struct net_events *events = &link->net->events;
     if (events->on_relative != NULL && net_greet_is_relative(link, &reply->hello))
         events->on_relative(outlet->peer->id, &reply->hello.identity, reply->hello.standing, events->arg);
@@ -324,7 +316,6 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
     return OK;
 }
 
-/* Called when the link has room again. Passes it more frames from the send queue. */
 static void on_outlet_writable(struct net_link *link)
 {
     net_link_pump(link, &link->outlet->sendq);
@@ -378,7 +369,6 @@ static void outlet_try_addresses(struct net_outlet *outlet)
     struct why why = {0};
     outlet->state = NET_OUTLET_CONNECTING;
 
-    /* At the end of the list, outlet_add_inbound_address may append one more: the IP that the peer connects from. */
     for (; outlet->address_index < outlet->addresses.count || outlet_add_inbound_address(outlet);
          outlet->address_index++) {
         const struct net_address *address = &outlet->addresses.items[outlet->address_index];
@@ -571,7 +561,7 @@ static void record_hello(struct net_peer *peer, const struct hello *hello, uint1
     memcpy(peer->nonce, hello->nonce, sizeof(peer->nonce));
     peer->has_nonce = true;
 
-    /* peer->info is the description that the owner gets in on_peer_up. Other threads read it too, hence the lock. */
+    /* Other threads read peer->info too, hence the lock. */
     mutex_lock(&net->lock);
     peer->info.incarnation = hello->incarnation;
     peer->info.boot = hello->boot;
@@ -622,7 +612,7 @@ void net_peer_attach_inbound(struct net_peer *peer, struct net_link *link, const
     /* The peer is evidently running. If this node is waiting to reconnect to it, stop waiting. */
     net_outlet_connect_now(net_peer_outlet(peer, HELLO_LANE_MAIN));
 
-    /* Frames may have been lost with an old MAIN link. The owner learns of that by seeing the peer go down and come up.
+    /* Frames may have been lost with an old MAIN link. src/node learns of that by seeing the peer go down and come up.
      * So update the state twice: first without the new link, which reports "down" if the peer was up, then with it. */
     if (lane == HELLO_LANE_MAIN)
         update_up_state(peer, /* is_gone */ is_restarted);
@@ -640,7 +630,6 @@ void net_peer_detach_inbound(struct net_peer *peer, struct net_link *link, enum 
     /* The peer closes an idle install link itself, so that is not logged. */
     bool is_idle_end = link->lane == HELLO_LANE_INSTALL && cause == NET_CLOSE_GONE;
 
-    /* Warn at most once per second; log the other losses at debug level. */
     uint64_t skipped_warnings = 0;
     enum log_level level = log_gate_pass(&peer->lost_link_log_gate, NET_LOG_EVERY_MS, &skipped_warnings)
                                ? LOG_LEVEL_WARN
@@ -665,7 +654,7 @@ static enum err check_packet_ids(const struct net_peer *peer, const struct packe
     return OK;
 }
 
-/* Decodes a frame of Raft packets, and passes them to the owner. Passes on none of them if one has a wrong sender or
+/* Decodes a frame of Raft packets, and passes them to on_packet. Passes on none of them if one has a wrong sender or
  * receiver. An error makes the caller close the link. */
 static enum err receive_packets(struct net_peer *peer, struct net_link *link, const struct frame *frame,
                                 struct why *why)

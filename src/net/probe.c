@@ -45,7 +45,7 @@ static void report_and_free(void *arg)
     probe_free(probe);
 }
 
-/* Ends the probe: the timer calls report_and_free after the current callback has returned to the event loop. */
+/* Ends the probe: the timer calls report_and_free after the current callback has returned to the loop. */
 static void end_soon(struct net_probe *probe)
 {
     net_timer_set(&probe->timer, 0);
@@ -110,7 +110,7 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
     return OK;
 }
 
-/* Called when the link has room for more data. There is nothing to do, because a probe sends only its HELLO. */
+/* There is nothing to do, because a probe sends only its HELLO. */
 static void on_writable(struct net_link *link)
 {
     (void)link;
@@ -179,8 +179,6 @@ void net_probe(struct net *net, const char *address, uint64_t number, net_on_pro
     /* end_soon starts this timer, so that on_done is never called before net_probe has returned. */
     net_timer_init(&probe->timer, net->loop, report_and_free, probe);
 
-    /* A host name needs a lookup, after which on_addresses continues. For a numeric or invalid address, there is no
-     * lookup, and the result is known at once. */
     probe->lookup = net_address_resolve(net->loop, address, on_addresses, probe, &probe->addresses, &err, &probe->why);
     if (probe->lookup != NULL)
         return;

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The send queue of a connection between two nodes (sendq.h).
  *
- * The queue has a FIFO for each priority, urgent and bulk, and each encodes its frames into a buffer. The last frame in
- * the buffer is open while packets can still be added to it. Sealing completes that frame and moves the buffer to the
- * FIFO's list of sealed frames, from which it is passed to libevent without a copy. */
+ * Each FIFO encodes its frames into a buffer. The last frame in the buffer is open while packets can still be added to
+ * it. Sealing moves the buffer to the FIFO's list of sealed frames, from which it is passed to libevent without a
+ * copy. */
 #include "net/sendq.h"
 
 #include <event2/buffer.h>
@@ -82,8 +82,7 @@ static void fifo_seal(struct net_fifo *fifo)
     fifo->tail_link = &sealed->next;
 }
 
-/* Returns whether new_bytes more fit within the FIFO's limit. bytes_in_link have left the queue but are not sent
- * yet; they count towards the limit too. */
+/* Returns whether new_bytes more fit within the FIFO's limit. */
 static bool fifo_has_space(const struct net_fifo *fifo, size_t new_bytes, size_t bytes_in_link)
 {
     size_t used = fifo->sealed_bytes + fifo->buf.len + bytes_in_link;

@@ -4,7 +4,7 @@
  * Sessions are never resumed, so every new connection checks the certificate. Open connections stay open when a
  * certificate expires. A connection may end without close_notify: frames have their own lengths and checksums.
  *
- * A fault is here one of OpenSSL's X509_V_ERR codes. */
+ * The functions report a fault as one of OpenSSL's X509_V_ERR codes. */
 #include "net/tls.h"
 
 #include <inttypes.h>
@@ -378,8 +378,6 @@ enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *
     if (has_node_uri(SSL_get0_peer_certificate(session), tls->cluster_id, name, seen_name))
         return OK;
 
-    /* has_node_uri has left in `seen_name` the name of another node of this cluster, or "" if the certificate names
-     * none. */
     if (seen_name[0] != '\0')
         return why_set(why, ERR_WRONG_IDENTITY,
                        "node %s has the certificate of node %s: each node needs its own name in it", name, seen_name);
