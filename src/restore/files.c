@@ -209,7 +209,6 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
     enum err err = fd >= 0 ? check_usable(fd, &fault) : why_set(&fault, ERR_IO, "cannot read: %s", strerror(errno));
     *has_found_usable |= err == OK;
 
-    /* A file that is a source already, perhaps under another name, is not added twice. */
     if (err == OK && !is_already_source(sources, fd)) {
         char *name = alloc_string(path); /* found_path owns it, and marks the file as found in a folder */
         return add_source(sources, (struct restore_source){.name = name, .fd = fd, .found_path = name}, why);
@@ -234,8 +233,7 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 static enum err add_backups(struct restore_sources *sources, const char *dir, const struct file_names *names,
                             bool is_data_dir, struct why *why)
 {
-    /* add_backup may skip an unusable file only if a newer backup of the same kind is usable. A later name counts as
-     * newer. So go through the names backwards, and let add_backup set these flags when it finds a usable file. */
+    /* A later name counts as newer, so go through the names backwards. */
     bool has_usable_full = false, has_usable_differential = false;
     enum err err = OK;
     for (size_t i = names->count; err == OK && i-- > 0;) {
@@ -435,7 +433,6 @@ static enum err move_up(const struct site *site, struct why *why)
     if (err == OK)
         err = file_sync_dir(site->dir, why);
 
-    /* After a failure, take the moved files out of the data directory again. */
     for (size_t i = 0; err != OK && i < names.count; i++) {
         char *moved = path_in(site->dir, names.items[i]);
         if (file_remove_tree(moved, /* why */ NULL) != OK)
@@ -450,7 +447,6 @@ static enum err move_up(const struct site *site, struct why *why)
 /* Builds the new store in site->unfinished, and moves it into the data directory. Removes it after an error. */
 static enum err build_data_dir(struct restore *restore, struct site *site, struct restore_report *ret, struct why *why)
 {
-    /* restore_fill writes to stores.result, and gets its scratch stores from these callbacks. */
     struct restore_stores stores = {.open = open_scratch, .close = close_scratch, .arg = site};
 
     enum err err = file_remove_tree(site->unfinished, why); /* left by a killed restore */
@@ -461,10 +457,7 @@ static enum err build_data_dir(struct restore *restore, struct site *site, struc
     store_close(stores.result);
 
     /* If the restore runs as root, the new files belong to root, and the node's user could not open them. So give them
-     * to site->owner, the owner of the data directory.
-     *
-     * If the restore had to create the data directory, top_new_dir is the topmost directory that it has created. That
-     * whole tree then goes to the owner of top_new_dir's parent. */
+     * to site->owner, the owner of the data directory. */
     if (err == OK && geteuid() == 0 && site->owner.st_uid != 0)
         err = change_owner(site, site->top_new_dir != NULL ? site->top_new_dir : site->unfinished, why);
     if (err == OK)

@@ -21,7 +21,7 @@ static enum err has_slot_value(struct store *store, uint32_t slot, enum store_sl
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Reads the marker of an unfinished install or of a removed replica. *ret stays as it is if there is none. */
+/* Reads the install marker, which a removed replica has too. *ret stays as it is if there is none. */
 static enum err read_marker(struct store *store, uint32_t slot, struct store_value *value, struct marker *ret)
 {
     struct bytes bytes;
@@ -101,9 +101,9 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     if (end > replica->last.index)
         err = advance_through_log(store, replica, end, commit_index);
 
-    /* If the node stopped during an install, the rows are unusable. But the marker names the log entry up to which the
-     * other node's copy reached (the target). Record the target as the last entry, so that the restore notices if the
-     * backup or replica that it uses instead is older. */
+    /* If the node stopped during an install, the rows are unusable. But the install marker names the log position that
+     * the install would have reached. Record that as the last entry, so that the restore notices if the backup or
+     * replica that it uses instead is older. */
     if (marker.install.kind != RAFT_INSTALL_NONE) {
         if (pos_is_newer(marker.install.target, replica->last))
             replica->last = marker.install.target;
@@ -152,9 +152,7 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
     if (is_quarantined)
         return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
 
-    /* The disk has lost recent rows, and the log does not reach back far enough to rebuild them. For example, the rows
-     * are at index 100, but the log begins at 150. Use the old rows without the log, and tell the caller where the log
-     * ended. */
+    /* Use the old rows without the log, and tell the caller where the log ended. */
     if (condition == REPLICA_LACKS_ROWS) {
         ret->unusable_end = ret->last;
         ret->last = ret->committed = ret->applied;
@@ -233,8 +231,8 @@ static enum err copy_chunks(struct msg_install_sender *reader, struct msg_sink *
 static enum err copy_rows(const struct replica *replica, struct msg *from, struct msg *to, struct store *scratch,
                           struct why *why)
 {
-    /* The sink stores `marker` in the row that marks the install as unfinished, and requires that it is not empty. Any
-     * text will do, because the scratch store is thrown away. */
+    /* The sink stores `marker` as the install marker, and requires that it is not empty. Any text will do, because the
+     * scratch store is thrown away. */
     const struct msg_sink_options options = {.slot = replica->slot,
                                              .kind = MSG_INSTALL_FULL,
                                              .target = replica->applied,
@@ -315,7 +313,6 @@ enum err replica_read(const struct replica *replica, uint64_t through, const str
     struct msg *source_msg = new_state_machine(replica->source->store);
     enum err err;
 
-    /* The scratch store is needed only if there are entries to apply. */
     if (through == replica->applied.index) {
         err = pass_rows(source_msg, replica->slot, through, take, arg, ret_counts, why);
     } else {

@@ -187,7 +187,6 @@ static enum err begin_sources(struct restore *restore, struct why *why)
         if (err == OK)
             continue;
 
-        /* Copy the error to `why`, with the name of the source in front. */
         ret = blame(source, why_set(why, err, "%s", fault.text), why);
         if (err != ERR_WRONG_IDENTITY)
             return ret;
@@ -224,7 +223,6 @@ static void raise_newest_damaged_pos(struct restore *restore, struct raft_pos la
         restore->newest_damaged_pos[restore->slot] = last;
 }
 
-/* Leaves out a damaged replica, with a warning. */
 static void skip_replica(struct restore *restore, const struct restore_source *source, struct raft_pos last,
                          const struct why *fault)
 {
@@ -248,14 +246,12 @@ static enum err choose_replica(struct restore *restore, struct why *why)
 
         struct replica *replica = &found[count];
         if (replica_survey(source, restore->slot, replica, &fault) != OK) {
-            /* replica->last, its last log position, is set even after an error. */
             skip_replica(restore, source, replica->last, &fault);
             continue;
         }
 
-        /* The replica's log does not continue its rows: for example, the rows are at index 100, and the log begins at
-         * 150. The rows can still be restored, but the log cannot be applied. Note where the log ends, so that the slot
-         * is reported as outdated unless another source gets as far. */
+        /* Note where the unusable log ends, so that the slot is reported as outdated unless another source gets as
+         * far. */
         if (replica->unusable_end.index > 0) {
             warn_of_damaged_slot(restore, source, "lacks its last writes",
                                  "its disk has lost rows that its Raft log no longer has");
@@ -265,7 +261,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
             count++;
     }
 
-    /* Take the newest intact one. replica_read is called only because it checks the rows against their digest. */
+    /* Take the newest intact one. */
     qsort(found, count, sizeof(*found), compare_newest_first);
     for (const struct replica *replica = found; replica < found + count; replica++) {
         struct backup_counts counts;

@@ -59,9 +59,7 @@ void warn_of_damaged_slot(struct restore *restore, const struct restore_source *
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
 /* Builds the slot fill->restore->slot in the new store from its sources, and adds the result to the report.
  *
- * A delete job must run in all slots, but this slot may have been backed up before the job began. *ret_jobs_known_ms
- * gets the time of the slot's backup or replica, as adjusted by time_for_missed_jobs, or 0 if the slot has no source.
- * From that time, msg_spread later decides which jobs the slot has missed, and begins them.
+ * *ret_jobs_known_ms gets the result of time_for_missed_jobs, for msg_spread, or 0 if the slot has no source.
  *
  * Errors: as restore_fill */
 MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *why);

@@ -106,9 +106,8 @@ static void on_kept(const struct msg_kept *kept, void *arg)
     copy->channel.id = arena_copy(&report->arena, kept->channel.id);
     copy->job = arena_copy(&report->arena, kept->job);
 
-    /* These three reasons mean that the sources lack something: the messages, records of old deletes, or the text of
-     * the last edit. If a source of this slot was damaged, an intact copy might have supplied it. So report the slot as
-     * only partly undone. */
+    /* These three reasons mean that the sources lack something. If a source of this slot was damaged, an intact copy
+     * might have supplied it. So report the slot as only partly undone. */
     bool lacks_source =
         kept->reason == MSG_KEPT_NO_SOURCE || kept->reason == MSG_KEPT_SHORT_LOG || kept->reason == MSG_KEPT_EDITED;
     if (lacks_source && ranges_has(&slot->restore->damaged_slots, slot->slot))
@@ -283,7 +282,6 @@ static bool is_superseded(const struct slot_fill *slot, const struct file *file)
     if (pos_is_newer(version_of(file).pos, slot->last_merged_pos))
         return false;
 
-    /* A file with a lower `since` reaches further back than the one in the merge. */
     return file->state->head.since >= slot->last_merged_since;
 }
 
@@ -328,8 +326,7 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     if (!is_intact && !attempt->is_interrupted)
         warn_of_damaged_slot(slot->restore, file->source, "is damaged", file->damage.text);
 
-    /* If all rows of the attempt were passed to the merge, remember which part of the log they cover. Older files that
-     * add nothing to this part can then be skipped (is_superseded). */
+    /* Remember which part of the log the merged rows cover, for is_superseded. */
     if (attempt->feeds_merge && is_intact) {
         slot->last_merged_pos = attempt->version.pos;
         slot->last_merged_since = attempt->since; /* not 0 for a differential backup */
@@ -338,8 +335,6 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     bool is_usable = is_intact || (attempt->can_decide && !attempt->has_damaged_rows);
     assert(attempt->feeds_merge || slot->has_deciding_source); /* no rows are skipped until a source has decided */
     if (is_usable) {
-        /* If the deciding source is a data directory, it may be a stale copy that has missed deletes. This flag makes
-         * the merge read one usable backup file to learn of such deletes. That is now done. */
         slot->must_merge_next_file = false;
         accept_source(slot, attempt->version);
         return OK;
@@ -501,8 +496,7 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     if (result->lacks_old_records) /* no source had the delete records that a differential backup left out */
         ranges_add(&report->without_old_records, slot->slot, slot->slot);
 
-    /* report->known_ms is the time up to which the whole restore is complete: the lowest known_ms of the slots. Empty
-     * and outdated slots are left out of this minimum, and listed separately. */
+    /* Empty and outdated slots do not lower report->known_ms. They are listed separately. */
     bool was_newest_damaged =
         pos_is_newer(slot->newest_damaged.pos, slot->deciding.pos) || slot->newest_damaged.known_ms > known_ms;
     if (!slot->has_deciding_source) {
