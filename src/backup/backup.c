@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the format of a backup file, which is a sequence of frames. The checksum of a frame is seeded with
- * the checksum of the previous frame of the same slot, so a reader also detects frames that are missing, repeated or
- * out of order. */
+/* Writes and reads the frames of a backup file. */
 #include "backup/backup.h"
 
 #include <errno.h>
@@ -32,7 +30,6 @@ enum {
 };
 #define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
 
-/* Encodes or decodes the body of a BEGIN frame. */
 static void head_fields(struct codec *codec, struct backup_head *head)
 {
     codec_bool(codec, &head->is_differential);
@@ -52,7 +49,6 @@ static void head_fields(struct codec *codec, struct backup_head *head)
     codec_check(codec, head->slot < head->slot_count && head->cluster_id[0] != '\0');
 }
 
-/* Encodes or decodes the body of an END frame. */
 static void counts_fields(struct codec *codec, struct backup_counts *counts)
 {
     CODEC_NUMBERS(codec, &counts->messages, &counts->channels, &counts->hash);
@@ -137,9 +133,7 @@ void backup_write_begin(struct backup_writer *writer, const struct backup_head *
 
 /* Puts a zero byte after each FRAME_MARK in the body that begins at `start`.
  *
- * After damage, a reader searches for the mark to find the next frame. But a stored message can itself contain the
- * frames of a backup. The zero keeps those from looking real: in a header, the mark is followed by the frame's kind,
- * which is never zero. */
+ * In a real header, the mark is followed by the frame's kind, which is never zero. See "Damage" in README.md. */
 static void escape_marks(struct buf *out, size_t start)
 {
     struct buf rest = BUF_INIT;
@@ -357,8 +351,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
         return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
                        reader->state.bytes);
 
-    /* A header consists of MAGIC, the version, the kind and the length of the body. Check MAGIC first, or as much of it
-     * as has arrived. */
+    /* Check MAGIC first, or as much of it as has arrived. */
     bool has_magic = memcmp(start, MAGIC, MIN(left_bytes, (size_t)MAGIC_BYTES)) == 0;
     if (!has_magic && reader->state.bytes == 0)
         return why_set(why, ERR_BAD_FORMAT, "this is not a backup");
@@ -385,7 +378,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
         return why_set(why, ERR_WRONG_FORMAT, "the backup has format %u, and this build reads format %d", version,
                        VERSION);
 
-    /* Check that this kind of frame may come now, and update the reader's state. Only an END frame fills `counts`. */
+    /* Only an END frame fills `counts`. */
     struct backup_counts counts = {0};
     enum err err = accept_frame(reader, kind, body, &counts, why);
     if (err != OK)
@@ -494,7 +487,7 @@ void backup_skip_rows(struct backup_reader *reader, int fd)
     backup_discard_input(reader);
     reader->checksum = checksum;
     reader->state.bytes += (uint64_t)(end_frame_offset - rows_offset);
-    reader->is_next_read_short = true; /* read little ahead: the next slot's rows are probably skipped too */
+    reader->is_next_read_short = true;
 }
 
 /* Accepts a valid BEGIN frame, if the input continues with one, and returns whether it did. backup_skip_damage calls
@@ -512,8 +505,7 @@ static bool accept_if_begin(struct backup_reader *reader)
     if (kind != BACKUP_BEGIN || body_len > BEGIN_MAX_BYTES)
         return false;
 
-    /* The header looks right, so let backup_next check the whole frame. It normally insists that no slot is left out.
-     * may_skip_slots lifts that rule, because the damage may have destroyed whole slots. */
+    /* The header looks right, so let backup_next check the whole frame. */
     reader->may_skip_slots = true;
     enum err err = backup_next(reader, &frame, /* why */ NULL);
     reader->may_skip_slots = false;
