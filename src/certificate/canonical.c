@@ -103,7 +103,6 @@ static void append_array(const struct jvalue *array, struct buf *out)
     buf_put_u8(out, ']');
 }
 
-/* Returns whether `names` has this name. That list ends with NULL, and may be NULL. */
 static bool is_listed(struct bytes name, const char *const *names)
 {
     for (; names != NULL && *names != NULL; names++)

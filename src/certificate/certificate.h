@@ -89,7 +89,7 @@ struct certificate_statement {
     uint32_t removed_count;
 };
 
-/* A *part*: a statement with the member's signature. */
+/* A statement with the member's signature. */
 struct certificate_part {
     struct certificate_statement statement;
     uint8_t public_key[CERTIFICATE_KEY_BYTES];

@@ -106,7 +106,6 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     jwrite_member_string(out, "channel_id", record->channel.id);
     put_seqs(out, record);
 
-    /* An edit of a message counts as a delete too: it deletes the previous version of the message. */
     if (delete_is_edit(&record->origin))
         put_count(out, "replaced_version", record->origin.replaced_version);
 
@@ -116,7 +115,6 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     jwrite_texts(out, delete_origin_given(&record->origin)); /* "operator" and "reason" */
     jwrite_member_string(out, "request_id", record->origin.request_id);
 
-    /* A delete concerns only one slot. */
     put_time(out, "purged_at", statement->slots[0].purged_ms);
     jwrite_key(out, "purged_from");
     buf_put_u8(out, '"');
@@ -162,7 +160,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_bool(out, "channel_prefix", job->selection.withheld & SELECTION_CHANNEL_PREFIX);
     buf_put_u8(out, '}');
 
-    /* The document has a salted hash of the names instead. Whoever has the salt can check names against it. */
+    /* The document has a salted hash of the names instead. */
     jwrite_member_string(out, "names_hash", job->selection.names_hash);
     jwrite_member_u64(out, "slot_count", job->slots_count);
     buf_put_u8(out, '}');
@@ -224,7 +222,6 @@ static void put_consumers(struct buf *out, const struct certificate *certificate
     buf_put_u8(out, '}');
 }
 
-/* Writes the delete or the job that the statement is about. */
 static void put_subject(struct buf *out, const struct certificate_statement *statement)
 {
     if (statement->job == NULL)
@@ -327,7 +324,6 @@ uint64_t certificate_deleted_ms(const struct certificate *certificate)
     return first->job == NULL ? first->record->deleted_at_ms : certificate_sum(certificate).ended_ms;
 }
 
-/* Appends a sentence to the JSON array that is open in `out`. */
 static void put_sentence(struct buf *out, const char *sentence)
 {
     jwrite_comma(out);
@@ -348,10 +344,9 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
     /* To refuse a blocked user's new messages, the cluster must keep the name. */
     put_sentence(out, "The name of a user remains while any block of that user exists.");
 
-    /* Deleting messages normally leaves the names of their channels in the files. A job with the option forget_channels
-     * also removes the names of empty channels. It finds a user's channels in the index of users, so it misses a
-     * channel whose index entry is already gone. The sentence names the two causes: an earlier job has removed the
-     * entry, or the entry has expired with the records of the user's deletes. */
+    /* A job with the option forget_channels also removes the names of empty channels. It finds a user's channels in the
+     * index of users, so it misses a channel whose index entry is already gone. The sentence names the two causes: an
+     * earlier job has removed the entry, or the entry has expired with the records of the user's deletes. */
     if (job != NULL && job->selection.forget_channels)
         put_sentence(out, "The names of channels that still have messages remain, and of those in which the user wrote "
                           "only before an earlier job, or only messages whose deletes have left the delete log.");
@@ -477,8 +472,7 @@ bool certificate_is_signed(const struct certificate_part *part)
 /* Appends the whole document except the issuer's signature. */
 static void append_unsigned(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)
 {
-    /* Some fields, such as the description of what was deleted, are the same in every node's statement. Write them only
-     * once, from the first statement. */
+    /* The shared fields are written only once, from the first statement. */
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
     put_shared_fields(out, first);

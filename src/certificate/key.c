@@ -45,7 +45,6 @@ static void append_key_file(EVP_PKEY *pair, struct buf *out)
     BIO_free(bio);
 }
 
-/* Overwrites a buffer that holds a secret, and frees it. */
 static void wipe_and_free(struct buf *secret)
 {
     OPENSSL_cleanse(secret->data, secret->len);
@@ -79,8 +78,8 @@ static enum err read_key_file(const char *path, EVP_PKEY **ret_pair, struct why 
         BIO_free(bio);
         ERR_clear_error();
 
-        /* The file has both the private and the public key. To detect damage, rebuild its text from the private key
-         * alone, and compare. `expected` stays empty if the file has no Ed25519 key. */
+        /* To detect damage, rebuild the file's text from the private key alone, and compare. `expected` stays empty if
+         * the file has no Ed25519 key. */
         if (*ret_pair != NULL && EVP_PKEY_get_id(*ret_pair) == EVP_PKEY_ED25519)
             append_key_file(*ret_pair, &expected);
         if (expected.len == 0 || !bytes_is_equal(buf_bytes(&stored), buf_bytes(&expected)))
@@ -125,7 +124,6 @@ void certificate_key_public(const struct certificate_key *key, uint8_t ret_publi
 
 void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES], char ret_text[CERTIFICATE_KEY_TEXT_SIZE])
 {
-    /* The DER form of every Ed25519 public key is the same prefix, followed by the key. */
     uint8_t der[DER_BYTES];
     memcpy(der, der_prefix, DER_PREFIX_BYTES);
     memcpy(der + DER_PREFIX_BYTES, public_key, CERTIFICATE_KEY_BYTES);
@@ -140,7 +138,6 @@ bool certificate_key_parse(struct bytes text, uint8_t ret_public[CERTIFICATE_KEY
     struct bytes der;
     arena_init(&arena);
 
-    /* The decoded text must be the DER form of an Ed25519 public key: a fixed prefix, followed by the key. */
     bool is_key = text.len == CERTIFICATE_KEY_TEXT_SIZE - 1 && base64_decode(text, &arena, &der) &&
                   bytes_has_prefix(der, bytes_of(der_prefix, DER_PREFIX_BYTES)) && der.len == DER_BYTES;
     if (is_key)

@@ -77,7 +77,7 @@ struct bytes certificate_hash_names(const char *salt, const struct selection *se
 {
     struct buf text = BUF_INIT;
 
-    /* from_uid can hold several user names. Each gets a line of its own. */
+    /* Each user name gets a line of its own. */
     for (struct bytes users = selection->from_uid, name; selection_next_user(&users, &name);)
         put_line(&text, "from_uid", name);
     put_line(&text, "channel_id", selection->channel_id);

@@ -156,7 +156,6 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     job->id = get_text(object, "job_id");
     read_texts_into(object, delete_origin_given(&job->origin)); /* "operator" and "reason" */
 
-    /* The conditions by which the job has selected messages. */
     job->selection.before_ms = get_time(object, "before");
     uint64_t type;
     bool has_type = canonical_get_number(find_field(object, "channel_type"), &type);
@@ -164,8 +163,6 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     job->selection.channel_prefix = get_text(object, "channel_prefix"); /* empty if it is withheld */
     job->selection.forget_channels = get_bool(object, "forget_channels");
 
-    /* A document withholds the names of users and channels, which can be personal data. It only says which kinds of
-     * names the job had, and gives a hash of them. */
     job->selection.withheld = bit_if_withheld(object, "from_uid", SELECTION_FROM_UID) |
                               bit_if_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
                               bit_if_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
@@ -233,7 +230,6 @@ static enum err read_shared_fields(const struct jvalue *document, struct arena *
     *ret = (struct certificate_statement){.cluster = arena_string(arena, get_text(subject, "cluster")),
                                           .job = is_job ? read_job(subject, arena) : NULL,
                                           .record = is_job ? NULL : read_record(subject, arena)};
-    /* "remains" says where the data may still exist, such as on nodes that were removed from the cluster. */
     read_removed_nodes(find_field(find_field(document, "remains"), "removed_nodes"), arena, ret);
 
     if (is_job && (ret->job->slots_count == 0 || ret->job->slots_count > SLOTS_MAX))
@@ -258,10 +254,8 @@ static bool read_key_and_signature(const struct jvalue *object, struct arena *ar
     return certificate_key_parse(get_text(object, "public_key"), ret_key);
 }
 
-/* Parses what a member states about a job's work in one slot, and returns false if it has the wrong form. The form is
- * SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS. PURGED_FROM lists the
- * nodes from whose files the deleted bytes were removed. All other fields are numbers (see struct certificate_slot),
- * and SLOT must be below slots_count. */
+/* Parses what a member states about a job's work in one slot, and returns false if it has the wrong form. put_slots in
+ * document.c describes the form. SLOT must be below slots_count. */
 static bool read_slot(struct bytes text, uint32_t slots_count, struct certificate_slot *ret)
 {
     enum { FIELDS = 10 };
@@ -397,7 +391,7 @@ static bool read_consumers(const struct jvalue *counts, struct certificate *cert
 
 enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret, struct why *why)
 {
-    struct certificate_statement shared = {0}; /* the fields that are the same in every member's statement */
+    struct certificate_statement shared = {0};
     *ret = (struct certificate){0};
     enum err err = read_shared_fields(document, arena, &shared, why);
     if (err == OK)

@@ -173,8 +173,7 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
     uint64_t stated_by[SLOTS_MAX] = {0}; /* by slot: the set of parts that have a statement about it */
     uint8_t signers_by_slot[SLOTS_MAX] = {0};
 
-    /* Count the signers of each slot. One signer can have two parts, because a replaced node has an old and a new
-     * key under the same name. It must count only once. */
+    /* Count the signers of each slot. */
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
         uint64_t same_signer_parts = earlier_parts_of_signer(certificate, keys, i);
         const struct certificate_statement *statement = &certificate->parts[i].statement;
@@ -195,8 +194,7 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
 }
 
 /* Checks that `signers`, the number of signers of a slot, is a majority of keys->replicas, the highest number of
- * replicas in any saved line. An earlier, lower number is not accepted: a forger with one stolen key could claim that
- * the certificate dates from when the cluster had one node. */
+ * replicas in any saved line. */
 static enum err check_majority(uint32_t signers, const struct saved_keys *keys, struct why *why)
 {
     if (signers > keys->replicas / 2)
@@ -229,7 +227,6 @@ enum err certificate_check_keys(const struct certificate *certificate, struct by
     /* All parts name the same cluster, so take it from the first. */
     enum err err = read_keys(saved, certificate->parts[0].statement.cluster, &arena, &keys, why);
 
-    /* Every key in the certificate must be a saved one: the issuer's, and that of each part. */
     if (err == OK)
         err = check_key_is_saved(&keys, certificate->issuer, certificate->issuer_key, why);
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++) {

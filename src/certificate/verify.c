@@ -55,9 +55,8 @@ struct slot_tally {
     uint32_t voters; /* the highest number that they state */
 };
 
-/* Adds one member's statement to `tallies`, which counts for each slot how many members have signed for it. All
- * members must state the same results for a slot, such as the number of deleted messages. So each is compared with
- * the first member that has mentioned the slot. */
+/* Adds one member's statement to `tallies`, which counts for each slot how many members have signed for it. All members
+ * must state the same results for a slot, such as the number of deleted messages. */
 static enum err tally_statement(const struct certificate_statement *statement, struct slot_tally tallies[SLOTS_MAX],
                                 struct why *why)
 {
@@ -104,8 +103,7 @@ static enum err check_majorities(const struct certificate *certificate, struct w
 
 /* ---- sums --------------------------------------------------------------------------------------- */
 
-/* Returns whether `value` equals the value of the JSON text, however either is written. It compares their canonical
- * forms (RFC 8785). */
+/* Returns whether `value` equals the value of the JSON text, however either is written. */
 static bool is_same_value(const struct jvalue *value, struct bytes json, struct arena *arena)
 {
     const struct jvalue *other;
