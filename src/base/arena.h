@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An arena: allocations that are released together. Each HTTP request has one, and so has each iteration of the
- * node's loop. Not thread-safe. */
+/* An arena: allocations that are released together. Not thread-safe. */
 #ifndef BASE_ARENA_H
 #define BASE_ARENA_H
 

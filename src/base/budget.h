@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A budget of memory. Arenas and buffers that have one charge it before they allocate, and refund what they free.
  *
- * Allocations cannot fail, so a budget remembers a refusal, as struct reader remembers a failed read. Code that is about
- * to allocate an amount that comes from outside asks first, with budget_reserve, arena_reserve or buf_try_reserve, and
- * skips its work after a refusal. The budget's owner checks `refusal` before it uses any result.
+ * Allocations cannot fail, so a budget remembers a refusal, as struct reader remembers a failed read. Code that is
+ * about to allocate an amount that comes from outside asks first, with budget_reserve, arena_reserve or
+ * buf_try_reserve, and skips its work after a refusal. The budget's owner checks `refusal` before it uses any result.
  *
  * All functions accept NULL, which is a budget without a limit. Not thread-safe. */
 #ifndef BASE_BUDGET_H

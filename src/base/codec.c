@@ -18,7 +18,7 @@ void codec_u64(struct codec *codec, uint64_t *value, uint64_t max)
     *value = codec->in.failed ? 0 : number;
 }
 
-/* Uses a copy, because *value may be uninitialized when reading, and may be const when writing. */
+/* The narrower types use a copy, because *value may be uninitialized when reading, and may be const when writing. */
 void codec_u32(struct codec *codec, uint32_t *value, uint32_t max)
 {
     uint64_t number = codec_is_reading(codec) ? 0 : *value;
@@ -27,7 +27,6 @@ void codec_u32(struct codec *codec, uint32_t *value, uint32_t max)
         *value = (uint32_t)number;
 }
 
-/* Uses a copy, because *value may be uninitialized when reading, and may be const when writing. */
 void codec_u16(struct codec *codec, uint16_t *value, uint16_t max)
 {
     uint64_t number = codec_is_reading(codec) ? 0 : *value;
@@ -48,7 +47,7 @@ void codec_u8(struct codec *codec, uint8_t *value, uint8_t max)
     *value = codec->in.failed ? 0 : number;
 }
 
-/* Stored as one byte. Uses a copy, because *value may be uninitialized when reading, and may be const when writing. */
+/* Stored as one byte. */
 void codec_bool(struct codec *codec, bool *value)
 {
     uint8_t number = codec_is_reading(codec) ? 0 : *value;

@@ -39,7 +39,6 @@ enum err consumer_check(const struct consumer *consumer, struct why *why)
     return err == OK ? selection_check(&filter, why) : err;
 }
 
-/* Writes or reads one log index of a cursor, for CODEC_ARRAY. */
 static void index_fields(struct codec *codec, uint64_t *index)
 {
     CODEC_NUMBERS(codec, index);
@@ -52,13 +51,11 @@ void consumer_fields(struct codec *codec, struct consumer *consumer)
     codec_u32(codec, &consumer->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
     codec_block(codec, &consumer->channel_prefix, CHANNEL_ID_MAX_BYTES);
 
-    /* The cursor: the id of the cluster in which it is valid, and one log index for each slot. */
     CODEC_NUMBERS(codec, &consumer->cluster);
     CODEC_ARRAY(codec, consumer->indexes, consumer->slots_count, SLOTS_MAX, index_fields);
     codec_check(codec, consumer_check(consumer, /* why */ NULL) == OK);
 }
 
-/* Writes or reads one stored consumer, for CODEC_ARRAY. */
 static void state_fields(struct codec *codec, struct consumer_state *state)
 {
     consumer_fields(codec, &state->stated);

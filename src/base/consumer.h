@@ -65,9 +65,9 @@ enum consumer_outcome {
 MUST_USE enum err consumer_check_name(struct bytes name, struct why *why);
 /* Checks the name and the limits of the other fields. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err consumer_check(const struct consumer *consumer, struct why *why);
-/* Encodes or decodes a consumer, depending on the direction of the codec. Decoding fails if the consumer is invalid. */
+/* Decoding fails if the consumer is invalid. */
 void consumer_fields(struct codec *codec, struct consumer *consumer);
-/* Encodes or decodes all consumers of a cluster. Decoding fails if one of them is invalid. */
+/* Decoding fails if one of the consumers is invalid. */
 void consumers_fields(struct codec *codec, struct consumers *consumers);
 
 /* Returns the consumer's filter as a selection, which borrows from the consumer. */

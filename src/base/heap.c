@@ -71,7 +71,7 @@ void heap_push(struct heap *heap, struct heap_node *node, uint64_t key)
     assert(node->position == 0); /* it is in no heap yet */
     heap->nodes = alloc_grow(heap->nodes, heap->count, &heap->capacity, sizeof(struct heap_node *));
     node->key = key;
-    node->order = heap->next_order++; /* of two equal deadlines, the one that was pushed first comes first */
+    node->order = heap->next_order++;
 
     heap->count++;
     set_position(heap, node, heap->count);

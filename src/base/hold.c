@@ -58,7 +58,6 @@ enum err holds_check(const struct holds *holds, struct why *why)
     return err;
 }
 
-/* Writes or reads one hold, for CODEC_ARRAY. */
 static void hold_fields(struct codec *codec, struct hold *hold)
 {
     codec_block(codec, &hold->name, HOLD_NAME_MAX_BYTES);

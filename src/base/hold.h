@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Legal holds. While a hold covers a channel, none of its messages is deleted or edited, and the channel is not
- * forgotten. Holds are stored and replicated with the retention rules (retention.h). Thread: any. */
+/* Legal holds. Holds are stored and replicated with the retention rules (retention.h). Thread: any. */
 #ifndef BASE_HOLD_H
 #define BASE_HOLD_H
 

@@ -18,9 +18,8 @@ struct interned *intern_add(struct intern_pool *pool, struct bytes bytes)
     if (interned == NULL) {
         interned = alloc(sizeof(*interned) + bytes.len);
 
-        /* The bytes follow the struct, in the same allocation. */
         *interned = (struct interned){.bytes = bytes_of(interned + 1, bytes.len)};
-        arena_init(&interned->arena); /* for what callers derive from the bytes, such as their decoded form */
+        arena_init(&interned->arena);
         if (bytes.len > 0)
             memcpy(interned + 1, bytes.data, bytes.len);
 

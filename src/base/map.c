@@ -154,7 +154,6 @@ void *map_put(struct map *map, struct bytes key, void *value)
         return old_value;
     }
 
-    /* The key is new, so append an entry. */
     if (map->entries_used == map->capacity)
         rebuild(map);
 

@@ -30,8 +30,8 @@ struct message_body {
     uint64_t edited_ms; /* time of the last edit; 0: none */
 };
 
-/* An import position: where a message stands among the messages of its channel in the input of an import. A channel
- * stores the highest one that it has imported, so that a repeated import skips the messages up to there
+/* Where a message stands among the messages of its channel in the input of an import. A channel stores the highest
+ * import position that it has imported, so that a repeated import skips the messages up to there
  * (msg/apply/original.c). */
 struct import_position {
     uint64_t time_ms; /* the highest timestamp of the channel up to this message; 0: no message had one */

@@ -55,8 +55,7 @@ bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BY
     const uint8_t *at = header.data;
     ret_trace[0] = '\0';
 
-    /* An example: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01. The fields have fixed lengths. TRACE_AT,
-     * PARENT_AT and FLAGS_AT are the offsets of the three that follow the version. */
+    /* An example: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01. The fields have fixed lengths. */
     if (header.len < HEADER_BYTES)
         return false;
 

@@ -69,7 +69,7 @@ MUST_USE enum err retention_check_rule(const struct retention_rule *rule, struct
 /* Validates all rules and holds of a cluster, and their revision. The names of the rules must be unique and ascending.
  * Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err retention_check_rules(const struct retention_rules *rules, struct why *why);
-/* Encodes or decodes a rule, depending on the direction of the codec. Decoding fails if the rule is invalid. */
+/* Decoding fails if the rule is invalid. */
 void retention_rule_fields(struct codec *codec, struct retention_rule *rule);
 /* Encodes or decodes all rules and holds. Decoding fails unless they pass retention_check_rules. */
 void retention_rules_fields(struct codec *codec, struct retention_rules *rules);

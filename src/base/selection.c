@@ -37,7 +37,7 @@ enum err selection_check(const struct selection *selection, struct why *why)
     if (!bytes_has_prefix(id_or_prefix, selection->token_prefix))
         return why_set(why, ERR_BAD_PARAMETER, "the selection has channels outside the prefix of its token");
 
-    enum err err = fields_check(selection_fields(selection), why); /* the maximum length or value of each member */
+    enum err err = fields_check(selection_fields(selection), why);
     return err == OK ? check_users(selection->from_uid, why) : err;
 }
 

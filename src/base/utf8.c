@@ -120,8 +120,7 @@ size_t utf8_next(struct bytes text, uint32_t *ret_unsafe_code)
         return 1;
     }
 
-    /* Decode the code point. In a sequence of several bytes, the first supplies its low (7 - len) bits, and each
-     * further byte its low 6 bits. */
+    /* Decode the code point. */
     uint32_t code = len == 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
     for (size_t i = 1; i < len; i++)
         code = code << 6 | (text.data[i] & 0x3fu);
@@ -133,7 +132,7 @@ size_t utf8_next(struct bytes text, uint32_t *ret_unsafe_code)
 void utf8_append_escaped(struct buf *out, struct bytes text)
 {
     for (size_t i = 0, len; i < text.len; i += len) {
-        uint32_t unsafe_code; /* UTF8_SAFE, or the code point of an unsafe character */
+        uint32_t unsafe_code;
         len = utf8_next(bytes_of(text.data + i, text.len - i), &unsafe_code);
 
         /* Tabs and line ends are control characters, so utf8_next reports them as unsafe. They are kept anyway. A CR
