@@ -87,7 +87,6 @@ void clock_format(uint64_t wall_ms, char ret_text[CLOCK_TEXT_SIZE])
     while (days >= days_of_month(year, month))
         days -= days_of_month(year, month++);
 
-    /* Copy the pattern, and overwrite each group of letters, at its offset, with digits. */
     static const char form[CLOCK_TEXT_SIZE] = "YYYY-MM-DDThh:mm:ss.fffZ";
     memcpy(ret_text, form, sizeof(form));
     put_digits(ret_text, 4, year);

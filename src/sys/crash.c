@@ -142,7 +142,7 @@ static void put_text(struct crash_fields *fields, const char *key, const char *v
     put(fields, LOG_QUOTED(value));
 }
 
-/* Appends key, and then value in base 10 or 16. snprintf is not safe in a signal handler. */
+/* Appends key, and then value in base 10 or 16. */
 static void put_number(struct crash_fields *fields, const char *key, uint64_t value, unsigned base)
 {
     char digits[24] = "";
@@ -210,9 +210,9 @@ struct stack_walk {
     unsigned frames; /* written so far */
 };
 
-/* Writes the line for one frame of the stack. _Unwind_Backtrace calls it for each frame, innermost first. The first
- * frames are those of the signal handler, and are skipped. The report begins with the frame that the signal has
- * interrupted, for which _Unwind_GetIPInfo sets is_interrupted. */
+/* _Unwind_Backtrace calls this for each frame, innermost first. The first frames are those of the signal handler, and
+ * are skipped. The report begins with the frame that the signal has interrupted, for which _Unwind_GetIPInfo sets
+ * is_interrupted. */
 static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *arg)
 {
     struct stack_walk *walk = arg;
@@ -402,8 +402,8 @@ bool crash_install(const char *program, const char *version)
     process.program = program;
     process.version = version;
     (void)dl_iterate_phdr(add_module, NULL);
-    handle_cpp_exceptions();                          /* from libraries such as RocksDB */
-    process.main_signal_stack = crash_enter_thread(); /* a separate stack, so that the handler can report an overflow */
+    handle_cpp_exceptions();
+    process.main_signal_stack = crash_enter_thread();
 
     /* The unwinder initializes itself at its first use, which is not safe in a signal handler. So use it once now.
      * This walk of the stack writes nothing, because no signal has interrupted the thread. */

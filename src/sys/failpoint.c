@@ -2,9 +2,7 @@
 /* Implements failpoint.h. The file is empty in other builds. Each FAILPOINT puts a pointer into the section
  * lethe_failpoints, so the linker collects the list of all.
  *
- * The environment variable LETHE_FAIL is a list of items name:action[:n], each of which selects an action for the
- * n-th time that execution reaches a failpoint. failpoint_start parses them into `selected`, which is read-only
- * afterwards. */
+ * failpoint_start parses LETHE_FAIL into `selected`, which is read-only afterwards. */
 #include "sys/failpoint.h"
 
 #ifdef LETHE_FAILPOINTS

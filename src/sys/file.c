@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Wrappers of the system calls for files and directories. They translate errno to enum err and a text in `why`.
  *
- * A struct file_output replaces a file atomically: the new content goes into a temporary file in the same directory,
- * which is synced (fsync) and then renamed. A device or a pipe is written directly instead; output->path is then
- * NULL. */
+ * The new content of a struct file_output goes into a temporary file in the same directory, which is synced (fsync) and
+ * then renamed. */
 #include "sys/file.h"
 
 #include <dirent.h>
@@ -304,7 +303,6 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
 /* Syncs the finished temporary file, and renames it to output->path. */
 static enum err sync_and_rename(struct file_output *output, struct why *why)
 {
-    /* The temporary file normally has no name (O_TMPFILE). It can then be reached only through /proc. */
     char proc_path[32];
     (void)snprintf(proc_path, sizeof(proc_path), "/proc/self/fd/%d", output->fd);
 

@@ -121,7 +121,6 @@ bool log_is_on(enum log_level level, const char *module)
     if ((int)level <= atomic_load_explicit(&general_level, memory_order_relaxed))
         return true;
 
-    /* The modules "audit" and "access" write their info lines whatever the general level is. */
     return level <= LOG_LEVEL_INFO && (strcmp(module, "audit") == 0 || strcmp(module, "access") == 0);
 }
 
@@ -168,7 +167,7 @@ bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppr
 {
     uint64_t now_ms = gate_clock_ms();
 
-    /* gate->next_ms is the earliest time for the next line; 0: there was no line yet.
+    /* gate->next_ms is the earliest time for the next line.
      *
      * Compute the interval that must follow if this line is written. With an every_ms of 1 s, a call site that keeps
      * logging gets 1, 2, 4, ... and at most 60 s. If it is silent for 60 s after next_ms, it starts again at 1 s. */
@@ -488,7 +487,6 @@ static void write_line(const char *text, size_t len)
         written_bytes = write(fd, text, len);
     while (written_bytes < 0 && errno == EINTR);
 
-    /* Count the lost line; report_dropped reports it before the next one. */
     if (written_bytes != (ssize_t)len)
         atomic_fetch_add(&dropped_lines, 1);
 }

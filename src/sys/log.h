@@ -102,8 +102,7 @@ bool log_is_on(enum log_level level, const char *module);
 void log_gate_register(struct log_gate *gate, enum log_level level, const char *module,
                        const char *sentence); /* all with static storage */
 /* Applies the rate limit of log_every. Returns whether the call site may write a line now. If so, *ret_suppressed is
- * the number of its lines that were left out since the last written one. Lines are at least every_ms apart. While they
- * keep coming, that interval doubles, up to 60 times every_ms. */
+ * the number of its lines that were left out since the last written one. */
 bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppressed);
 /* Implements LOG_QUOTED: makes text safe as the value of a field. Copies it to ret_text, with quotes and escapes if it
  * needs them, and cuts it if it is too long. Returns ret_text. */

@@ -84,7 +84,6 @@ bool queue_pop_all(struct queue *queue, struct queue_batch *batch)
 {
     mutex_lock(&queue->mutex);
 
-    /* Swap the arrays, so that the queue reuses the caller's old one. */
     struct queue_batch full = queue->queued;
     queue->queued = (struct queue_batch){.items = batch->items, .count = 0, .capacity = batch->capacity};
     queue->bytes = 0;

@@ -53,9 +53,7 @@ void random_salt(void *ret, size_t len)
     if (len > 0)
         memcpy(ret, from, len);
 
-    /* Wipe the bytes from the pool. They may become the salt that is hashed together with a message. Deleting the
-     * message destroys its salt, so that nobody can test a guessed text against a remaining hash. A copy of the salt in
-     * the pool would defeat that. */
+    /* Wipe the bytes from the pool. They may become the salt of a message, which must not outlive the message. */
     memset(from, 0, len);
     pool.left -= len;
 }
