@@ -18,10 +18,8 @@ static struct {
 } tables;
 static pthread_once_t tables_once = PTHREAD_ONCE_INIT;
 
-/* Fills the lookup tables. Runs once, through pthread_once, before the first encoding or decoding. */
 static void fill_tables(void)
 {
-    /* For decoding: map each character to its 6 bits, or to NOT_A_DIGIT if it is not in the alphabet. */
     memset(tables.standard_values, NOT_A_DIGIT, sizeof(tables.standard_values));
     memset(tables.url_values, NOT_A_DIGIT, sizeof(tables.url_values));
 
@@ -30,7 +28,6 @@ static void fill_tables(void)
         tables.url_values[(uint8_t)url_digits[i]] = (uint8_t)i;
     }
 
-    /* For encoding: map each value of 12 bits to its two characters. */
     for (int i = 0; i < 4096; i++) {
         tables.pairs[i][0] = (uint8_t)standard_digits[i >> 6];
         tables.pairs[i][1] = (uint8_t)standard_digits[i & 63];
@@ -118,7 +115,6 @@ bool base64_decode(struct bytes text, struct arena *arena, struct bytes *ret)
     if (text.len % 4 != 0)
         return false;
 
-    /* Remove the one or two characters of padding. */
     if (text.len > 0 && text.data[text.len - 1] == '=')
         text.len -= text.data[text.len - 2] == '=' ? 2 : 1;
     return decode(text, tables.standard_values, arena, ret);

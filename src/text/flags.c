@@ -224,10 +224,7 @@ static enum err find_value(const struct flag *flag, const char *next_word, const
 }
 
 /* Stores the value of a flag, or passes it to the flag's callback, and records that the flag was given. value is
- * NULL if an optional value was left out.
- *
- * An empty value is refused, because it usually comes from a shell variable that was not set. A flag with a callback is
- * exempt: the callback decides. */
+ * NULL if an optional value was left out. */
 static enum err apply_value(const struct flag *flag, const char *value, struct why *why)
 {
     if (value != NULL && is_empty_value(flag, value) && flag->set == NULL)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Helpers around the jansson library that build, write and read JSON trees. The functions that make a value cannot
- * fail, and their caller owns the result. jtree.h says when to use them. */
+/* Helpers around the jansson library that build, write and read JSON trees. */
 #include "text/jtree.h"
 
 #include <math.h>

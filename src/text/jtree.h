@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds and reads JSON trees of the jansson library, for administrative replies and reports. Payloads and signed
- * bytes must pass unchanged, so they use jvalue.h and jwrite.h instead.
+/* Builds and reads JSON trees of the jansson library, for administrative replies and reports.
  *
  * Make values with the functions here, not with json_string, json_integer or json_pack, which return NULL for text
  * that is not UTF-8, and make a large uint64_t negative. The functions here cannot fail; without memory they abort.

@@ -182,7 +182,7 @@ static void skip_plain(struct parser *p)
 }
 
 /* Parses the string whose opening quote is at p->at, and sets *ret to its decoded content. If ret is NULL, the string
- * is only validated. A plain character is any but a quote, a backslash or a control character. */
+ * is only validated. */
 static enum err parse_string(struct parser *p, struct bytes *ret)
 {
     const uint8_t *content = ++p->at;
@@ -308,7 +308,6 @@ static enum err parse_number(struct parser *p, struct jvalue *ret)
     return OK;
 }
 
-/* Parses true, false or null. */
 static enum err parse_literal(struct parser *p, struct jvalue *ret)
 {
     static const struct {
@@ -333,15 +332,13 @@ static enum err parse_literal(struct parser *p, struct jvalue *ret)
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
                             struct jvalue **last_child)
 {
-    /* A value deeper than node_depth is only validated, and gets no node. So `parent` can be NULL, but only if the
-     * child is too deep as well. */
+    /* `parent` can be NULL, but only if the child is too deep as well. */
     if (parent != NULL)
         parent->count++;
     if (depth > p->node_depth)
         return parse_value(p, depth, NULL);
 
-    /* Limit the nodes, so that a hostile request cannot take much memory. Trusted text is exempt. The caller of
-     * jvalue_parse marks it by a node_depth of JVALUE_MAX_DEPTH or more. */
+    /* Limit the nodes, so that a hostile request cannot take much memory. */
     bool is_trusted = p->node_depth >= JVALUE_MAX_DEPTH;
     p->nodes_count++;
     if (p->nodes_count > JVALUE_MAX_VALUES && !is_trusted)
@@ -420,9 +417,7 @@ static bool has_duplicate(struct bytes *keys, size_t count)
 /* Puts a key on the stack of the open objects, for the search for duplicates. */
 static enum err push_key(struct parser *p, struct bytes key)
 {
-    /* A reply of the server wraps the JSON of a request in objects of its own, so it may have twice as many keys as a
-     * request. The caller of jvalue_parse marks a reply by a node_depth above JVALUE_MAX_DEPTH. The error always names
-     * the limit for requests. */
+    /* A reply may have twice as many keys as a request. The error always names the limit for requests. */
     bool is_reply = p->node_depth > JVALUE_MAX_DEPTH;
     uint32_t keys_max = is_reply ? 2 * JVALUE_MAX_MEMBERS : JVALUE_MAX_MEMBERS;
     if (p->keys_count == keys_max)
@@ -496,8 +491,6 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
 /* Parses a value of any kind, after optional white space. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    /* Limit the recursion, normally to JVALUE_MAX_DEPTH. A client that parses a reply of the server raises the limit
-     * with a higher node_depth, because a reply can have a payload of the maximum depth inside objects of its own. */
     uint32_t depth_max = MAX(p->node_depth, (uint32_t)JVALUE_MAX_DEPTH);
     if (depth > depth_max)
         return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);

@@ -38,8 +38,8 @@ static void put_escape(struct buf *buf, uint8_t c)
 
 #define EACH_BYTE(value) (0x0101010101010101ull * (value))
 
-/* Returns a value other than 0 if one of the eight bytes of word is below n, which is at most 0x80. Subtracting n from
- * such a byte wraps around and sets its top bit; ~word leaves out the bytes whose top bit was set before. */
+/* Returns a value other than 0 if one of the eight bytes of word is below n, which is at most 0x80. jvalue.c explains
+ * the trick. */
 static inline uint64_t any_byte_below(uint64_t word, uint8_t n)
 {
     return (word - EACH_BYTE(n)) & ~word & EACH_BYTE(0x80);
@@ -76,8 +76,8 @@ static size_t plain_len(struct bytes text)
     return i;
 }
 
-/* Makes room for the first escape of text, and for its other bytes. If the buffer must grow, it grows for all escapes at
- * once. Returns false if its budget refuses that. */
+/* Makes room for the first escape of text, and for its other bytes. If the buffer must grow, it grows for all escapes
+ * at once. Returns false if its budget refuses that. */
 static bool reserve_for_escapes(struct buf *buf, struct bytes text)
 {
     enum { FOLLOWING_BYTES = 1024 }; /* so that the rest of a reply does not move a large buffer again */

@@ -27,7 +27,7 @@ void jwrite_u64(struct buf *buf, uint64_t value);
 void jwrite_key(struct buf *buf, const char *name);
 void jwrite_member_string(struct buf *buf, const char *name, struct bytes text);
 void jwrite_member_text(struct buf *buf, const char *name, const char *text);
-/* Appends `"name":"bytes"` for bytes that may not be valid UTF-8, as in a dump of the database. A byte outside ASCII is
+/* Appends `"name":"bytes"` for bytes that may not be valid UTF-8, as in a dump of the store. A byte outside ASCII is
  * written as an escape: 0xe9 becomes \u00e9. */
 void jwrite_member_bytes(struct buf *buf, const char *name, struct bytes bytes);
 void jwrite_member_u64(struct buf *buf, const char *name, uint64_t value);

@@ -203,8 +203,6 @@ bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)
     if (text.len == 0)
         return false;
 
-    /* Add up the terms: "1h30m" has "1h" and "30m". Each unit must be smaller than the previous one; UINT64_MAX lets
-     * the first term have any unit. */
     while (text.len > 0) {
         if (!consume_term(&text, &previous_unit_ms, &term_ms) || term_ms > max_ms - sum_ms)
             return false;
@@ -229,7 +227,7 @@ bool times_parse(struct bytes text, uint64_t now_ms, uint64_t *ret_ms)
     if (!number_parse(text, END_OF_9999_MS, &value))
         return parse_rfc3339(text, ret_ms);
 
-    /* Refuse a small number such as 1760000000: it is probably in seconds by mistake. 0 is the same in both units. */
+    /* 0 is the same in seconds and in milliseconds. */
     if (value != 0 && value < MIN_PLAUSIBLE_MS)
         return false;
     *ret_ms = value;

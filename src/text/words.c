@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Searches lists of names, and suggests a name for a misspelt one by edit distance. A list, `words`, is one string
- * with single spaces between the names: "limit cursor order". */
+/* Searches lists of names, and suggests a name for a misspelt one by edit distance. */
 #include "text/words.h"
 
 #include <string.h>
