@@ -33,7 +33,6 @@ struct loaded_slot {
     struct store_value read_buffer;
 };
 
-/* Sets why to "slot N: <what> at index N: <error>", and returns err. */
 static enum err slot_error(slot_id slot, enum err err, const char *what, uint64_t index, struct why *why)
 {
     return why_set(why, err, "slot %u: %s at index %" PRIu64 ": %s", slot, what, index, err_sentence(err));
@@ -79,7 +78,6 @@ static enum err find_term_end(struct node *node, slot_id slot, raft_index first,
     return OK;
 }
 
-/* Builds loaded->term_starts, which has the first index of each term in the log. */
 static enum err find_term_starts(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     raft_index term_start = loaded->boot.base.index + 1;
@@ -197,7 +195,6 @@ static enum err read_config_rows(struct group *group, struct loaded_slot *loaded
     return err == OK ? OK : slot_error(group->slot, err, "cannot read the configurations", /* index */ 0, why);
 }
 
-/* Adds a row with the Raft configuration to batch, and records in the group that this row exists. */
 static void put_config_row(struct group *group, const struct raft_config_at *at, struct store_batch *batch)
 {
     struct buf encoded = BUF_INIT;
@@ -256,10 +253,8 @@ static enum err load_configs(struct node *node, struct group *group, struct load
     return OK;
 }
 
-/* Reads the slot's install marker into `loaded`, if there is one. The marker is a row that says that the replica lacks
- * data, for one of two reasons:
- * - An install has begun and not finished. The marker describes the install, so that it can resume after a restart.
- * - This node has removed its replica of the slot (marker_is_removed). */
+/* Reads the slot's install marker into `loaded`, if there is one. It stands for an unfinished install, or for a removed
+ * replica (marker_is_removed). */
 static enum err read_install_marker(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     struct bytes bytes;
@@ -278,7 +273,7 @@ static enum err read_install_marker(struct node *node, slot_id slot, struct load
 
     loaded->boot.install = marker.install;
     loaded->is_removed = marker_is_removed(&marker);
-    receiver_boot(node_group(node, slot), &marker); /* lets receiver.c resume an unfinished install */
+    receiver_boot(node_group(node, slot), &marker);
     return OK;
 }
 
@@ -440,7 +435,7 @@ static void create_core(struct node *node, struct group *group, const struct nod
     group->commit = status.commit;
     group->last_at_start = status.last.index;
     group->applying = group->applied = loaded->boot.applied;
-    notifications_applied(group); /* publishes group->applied to other threads */
+    notifications_applied(group);
     group->durable_seq = status.durable_seq;
     group->role = status.role;
     group->leader = status.leader;
@@ -528,7 +523,6 @@ static enum err boot_again(struct group *group, struct why *why)
     group->config_rows_count = 0;
     group_log_reset(group);
 
-    /* may_lead and free_mb record what the core was last told about the disk. The new core was told nothing yet. */
     group->may_lead = RAFT_LEAD_YES;
     group->free_mb = 0;
     atomic_store(&group->is_diverged, false); /* boot_group sets it again if the store has a quarantine mark */

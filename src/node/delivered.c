@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Continues the work that has waited for the disk. When the disk thread reports a part of a disk batch (disk/disk.c),
- * the loop calls this file. It sends the packets that had to wait for the write, tells the cores which log entries are
- * now durable or applied, and ends the calls whose commands are applied. */
+/* Continues on the loop the work that has waited for a part of a disk batch. It sends the packets that had to wait for
+ * the write, tells the cores which log entries are now durable or applied, and ends the calls whose commands are
+ * applied. */
 #include <stdlib.h>
 
 #include "node/disk/disk.h"
@@ -35,7 +35,6 @@ static void send_held_packets(struct group *group)
     }
 }
 
-/* Records that the group's writes up to the ticket `seq` are durable, and sends the packets that waited for them. */
 static void group_persisted(struct group *group, uint64_t seq)
 {
     assert(seq > group->durable_seq);
@@ -51,8 +50,8 @@ static void group_applied(struct group *group, raft_index index)
     assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
 
-    /* A node is ready only when it has applied the log that it found at its start (up to last_at_start). Other threads
-     * judge that from a published copy of the node's status, so until then request a new copy after each step. */
+    /* Other threads judge whether the node is ready (last_at_start) from a published copy of the node's status, so
+     * until then request a new copy after each step. */
     if (group->applied < group->last_at_start)
         group->node->is_publish_due = true;
     group->applied = index;
@@ -71,8 +70,7 @@ static void finish_applied_call(struct node *node, struct node_call *call, struc
     assert(call->priv.stage == WAITER_PROPOSED && call->priv.index <= entry->index);
     struct msg_result *result = entry->result;
 
-    /* The call remembers the index and term at which its command entered the log. If `entry` does not match, a new
-     * leader has overwritten the command, so the command was certainly not applied. */
+    /* If `entry` does not match, a new leader has overwritten the command, so the command was certainly not applied. */
     if (call->priv.index != entry->index || call->priv.term != entry->term) {
         waiter_finish(node, call, ERR_PROVEN_LOST, /* text */ NULL);
         return;
@@ -85,7 +83,6 @@ static void finish_applied_call(struct node *node, struct node_call *call, struc
     if (result != NULL)
         stats_appends(node, result);
 
-    /* For a change of the cluster's members, member_change_applied ends the call. */
     if (call->kind == NODE_CALL_MEMBER) {
         member_change_applied(node, call, result);
         return;
@@ -106,7 +103,6 @@ static void track_deletion(struct group *group, const struct disk_entry *entry)
     const struct msg_result *result = entry->result;
     stats_deletes(group->node, result);
 
-    /* `logged` means that the command has left a record in the delete log. */
     if (result->deleted.logged) {
         group_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
         purge_on_delete(group, &result->deleted);
@@ -134,16 +130,14 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
             track_deletion(group, entry);
 
         /* End the calls that wait for a log index up to this one. Normally that is only the call whose command is in
-         * this entry. Any other call fails, because a new leader has overwritten its command. The group lists its calls
-         * by index, and finish_applied_call takes each call off that list. */
+         * this entry. The group lists its calls by index, and finish_applied_call takes each call off that list. */
         struct node_call *call = waiter_first_command(group);
         while (call != NULL && call->priv.index <= entry->index) {
             finish_applied_call(node, call, entry);
             call = waiter_first_command(group);
         }
 
-        /* A CHECK command asks the replica to verify its rows as of this entry, so the disk thread has taken a snapshot
-         * of them. check_adopt_snapshot takes ownership of the snapshot. */
+        /* The snapshot of a CHECK command. check_adopt_snapshot takes ownership of it. */
         if (entry->snapshot != NULL) {
             check_adopt_snapshot(group, entry->index, entry->term, entry->snapshot);
             entry->snapshot = NULL;
@@ -151,7 +145,6 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
     }
 }
 
-/* Removes the finished tasks from the list, and returns each to its owner. */
 static void return_tasks_to_owners(struct list *tasks)
 {
     for (struct list *item = list_first(tasks); item != NULL; item = list_first(tasks)) {
@@ -182,18 +175,14 @@ static void park_unapplied(struct group *group, struct disk_apply *apply)
     reads_for_parked(group);
 }
 
-/* Processes the part APPLY of a batch, in which the disk thread has applied committed entries. */
 static void process_apply_part(struct node *node, struct node_disk_batch *batch)
 {
     for (uint32_t r = 0; r < batch->apply.runs_count; r++) {
         const struct disk_run *run = &batch->apply.runs[r];
         struct group *group = node_group(node, run->slot);
-        if (run->count > 0) /* the disk thread has reduced count to the entries that it could apply */
+        if (run->count > 0)
             process_applied_run(node, run, &batch->apply.entries[run->first]);
 
-        /* A run ends in one of three ways. If an entry needs a damaged row, the replica halts. If an entry needs a disk
-         * read, the rest of the run is parked. Otherwise the run is complete, and the new digest is recorded for the
-         * comparison with other replicas. */
         if (run->damage != NULL)
             damage_stops_apply(group, run->damage);
         else if (run->unapplied_count > 0)
@@ -218,8 +207,6 @@ static void process_write_part(struct node *node, struct node_disk_batch *batch)
         receiver_on_durable(node_group(node, batch->installed[i].slot), batch->installed[i].target);
     return_tasks_to_owners(&batch->write_tasks);
 
-    /* A renewal of the log's files takes several batches, so request the next one, unless the node is stopping
-     * (has_begun_drain). */
     if (write->continues_renewal && !node->has_begun_drain)
         disk_continue_renewal(node);
 

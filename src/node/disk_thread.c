@@ -30,7 +30,6 @@ struct log_reads {
     uint64_t spent_us;
 };
 
-/* Returns whether the entry is in memory already, or the batch still has time to read it from the log. */
 static bool has_time_to_load(const struct log_reads *reads, const struct disk_entry *entry)
 {
     return entry->kind != DISK_ENTRY_NOT_LOADED || reads->spent_us < LOG_READS_US;
@@ -76,7 +75,6 @@ static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *
     if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
 
-    /* Build a result only if a call waits for it (is_wanted), or if the loop needs it to track a deletion. */
     uint8_t kind = command_kind_of(payload);
     bool needs_result = entry->is_wanted || is_about_deletion(kind);
     enum err err =
@@ -104,7 +102,6 @@ static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *
     return err;
 }
 
-/* Writes the open batch to the store, and copies the slot's applied position and digest to run->applied. */
 static enum err record_digest(struct node *node, struct disk_run *run, struct why *why)
 {
     enum err err = msg_apply_flush(node->msg, why);
@@ -174,8 +171,6 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
 {
     struct disk_entry *entries = &apply->entries[run->first];
     for (uint32_t i = 0; i < run->count; i++) {
-        /* The entry itself may have to be read from the Raft log. A batch may spend only LOG_READS_US on such reads; a
-         * longer batch could be mistaken for a hanging disk. */
         if (!has_time_to_load(reads, &entries[i]))
             return stop_run_for_parking(node, entries, run, i, reads, why);
         enum err err = load_entry(node, run->slot, &entries[i], reads, why);
@@ -253,8 +248,6 @@ static enum err run_queued_tasks(struct list *tasks, struct store_batch *rows, s
  * Nothing is synced before the part WRITE. */
 static enum err run_install_part(struct node_disk_batch *batch, struct why *why)
 {
-    /* A finished install also replaces the slot's log, which may then end before the position in the promise file. The
-     * next start would take that for lost data, so lower the position first. */
     enum err err = batch->installed_count > 0 ? lower_promises(batch, why) : OK;
     for (uint32_t i = 0; i < batch->installed_count && err == OK; i++) {
         FAILPOINT("install.last");
@@ -275,7 +268,7 @@ static void skip_run(struct disk_run *run, const struct disk_run *stopped_run)
     } else {
         run->unapplied_count = run->count;
     }
-    run->count = 0; /* the number of applied entries */
+    run->count = 0;
 }
 
 /* Applies the runs of the batch in order. Their last changes stay in the open batch. */
@@ -286,12 +279,11 @@ static enum err apply_runs(struct node_disk_batch *batch, struct why *why)
     store_value_init(&reads.value);
 
     enum err err = OK;
-    bool has_stopped_run = false; /* whether any run of this batch has stopped early */
+    bool has_stopped_run = false;
     for (uint32_t r = 0; r < batch->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &batch->apply.runs[r];
 
-        /* A run stops early at an entry that needs a damaged row or a disk read. A slot's entries must be applied in
-         * order, so its later runs are then skipped. */
+        /* A slot's entries must be applied in order, so the runs after one that has stopped early are skipped. */
         const struct disk_run *stopped_run = has_stopped_run ? find_stopped_run(&batch->apply, run) : NULL;
         if (stopped_run != NULL) {
             skip_run(run, stopped_run);
@@ -301,7 +293,7 @@ static enum err apply_runs(struct node_disk_batch *batch, struct why *why)
         err = apply_run(node, &batch->apply, run, &reads, why);
         bool is_stopped = run->damage != NULL || run->unapplied_count > 0;
         has_stopped_run |= is_stopped;
-        if (run->damage != NULL) /* the replica halts, so there is nothing to compare */
+        if (run->damage != NULL)
             run->wants_digest = false;
 
         /* A run's digest must describe the slot's rows at the end of that run. Normally run_apply_part records the
@@ -328,8 +320,7 @@ static enum err run_apply_part(struct node_disk_batch *batch, struct why *why)
     if (err == OK && FAILPOINT_FAILS("apply.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint");
 
-    /* Record the slot's digest in run->applied for each fully applied run. Skip a run that has one already: apply_runs
-     * records it early if the next run would change it. */
+    /* Skip a run that has its digest already: apply_runs records it early if the next run would change it. */
     for (uint32_t r = 0; r < batch->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &batch->apply.runs[r];
         bool is_recorded = run->applied.index != 0; /* run->applied starts zeroed, and log indexes start at 1 */
@@ -381,11 +372,8 @@ static enum err write_batch(struct node *node, struct disk_write *write, bool ha
 }
 
 /* Runs the part WRITE: makes the new Raft log entries and votes of all slots durable, in one write batch. Then records
- * in the promise file where each log now ends.
- *
- * If a log ends before its recorded position at the next start, the node concludes that the disk has lost writes. A
- * crash between the two writes must not look like that, so the log is written first. lower_promises handles the
- * opposite case, in which a recorded position must move back. */
+ * in the promise file where each log now ends. In the other order, a crash between the two writes would look as if the
+ * disk had lost data. */
 static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
 {
     struct node *node = batch->node;

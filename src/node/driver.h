@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for the code that runs a node's event loop: node/real/ in the daemon, and the simulator.
+/* Functions for the code that runs the loop of a node: node/real/ in the daemon, and the simulator.
  *
  * The node does all I/O through struct node_world (world.h), so it is deterministic: the same world, store, calls
  * and packets give the same behaviour. In each iteration, pass everything that has arrived to the node
@@ -30,7 +30,7 @@ struct node_boot {
  * Errors: ERR_BAD_CONFIG, ERR_CORRUPT, ERR_DISK_FAILED, ERR_LOG_TOO_SHORT, ERR_WRONG_FORMAT */
 MUST_USE enum err node_new(const struct node_options *options, const struct node_world *world, struct store *store,
                            struct msg *msg, const struct node_boot *boot, struct node **ret_node, struct why *why);
-/* Restores the alarms from the text that was saved before the restart. Call it before the event loop starts.
+/* Restores the alarms from the text that was saved before the restart. Call it before the loop starts.
  * Errors: ERR_BAD_FORMAT   the alarms before the malformed line are restored */
 MUST_USE enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why);
 /* Ends open calls with an error, and frees the node. No disk batch or background task may be running. */
@@ -123,7 +123,7 @@ enum { NODE_BACKLOG_STUCK_MS = 900000 }; /* the same while the batch may be wait
 bool node_disk_is_short(const struct node_disk_batch *batch);
 
 /* ---- the disk thread ------------------------------------------------------------------------- */
-/* Runs the next part of the batch. Returns true if there are more: call it again. After each call, have the event loop
+/* Runs the next part of the batch. Returns true if there are more: call it again. After each call, have the loop
  * call node_disk_done(node, batch), in the same order. Thread: disk, or one other thread that takes its place */
 bool node_disk_run(struct node_disk_batch *batch);
 /* Processes the result of the next part of the batch. Returns true after the last part; the batch then belongs to the

@@ -36,7 +36,6 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     peers_heard(node, packet->from);
     struct group *group = &node->groups[packet->slot];
 
-    /* Drop the packet if this node must not take part in the slot, for example because it has joined no cluster yet. */
     if (!members_accept(group, packet))
         return; /* as if the packet were lost */
 
@@ -54,7 +53,7 @@ void node_receive(struct node *node, const struct raft_packet *packet)
         return;
 
     /* If disk space is short, only the first entries of an APPEND are accepted, or none. */
-    struct raft_packet shortened; /* `accepted` points here if entries were cut off */
+    struct raft_packet shortened;
     const struct raft_packet *accepted = space_admit(group, packet, &shortened);
     if (accepted == NULL)
         return;
@@ -82,7 +81,6 @@ void node_receive_request(struct node *node, node_id from, const struct call_req
     forward_receive(node, from, request);
 }
 
-/* Decodes an INSTALL frame, which has one chunk of an install, and passes it to catchup/. */
 static enum err receive_install(struct node *node, node_id from, struct bytes body, struct why *why)
 {
     struct chunk chunk;
@@ -103,7 +101,6 @@ static enum err receive_install(struct node *node, node_id from, struct bytes bo
     return OK;
 }
 
-/* Decodes a CLOCK frame, which has the sender's clock and the times of the last backups that it knows of. */
 static enum err receive_clock(struct node *node, node_id from, struct bytes body, struct why *why)
 {
     struct frame_clock clock;
@@ -117,7 +114,6 @@ static enum err receive_clock(struct node *node, node_id from, struct bytes body
     return OK;
 }
 
-/* Decodes a DIGESTS frame, and passes it to checks/. */
 static enum err receive_digests(struct node *node, node_id from, struct bytes body, struct why *why)
 {
     const struct wire_digest *digests;
@@ -178,7 +174,6 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
     peers_heard(node, id);
     peers_greeted(node, peer, hello);
 
-    /* Record whether the peer still lacks a cluster (is_blank), and schedule sending it the member table. */
     members_peer_up(node, peer, hello->is_blank);
 
     /* Tell each Raft core, so that a leader sends the peer a heartbeat at once. */
@@ -195,7 +190,6 @@ void node_peer_refused(struct node *node, node_id id, bool is_by_peer, enum err 
     if (peer == NULL)
         return;
 
-    /* Record the reason, and act on what it says about the membership of either node. */
     peers_refused(node, peer, text);
     members_peer_refused(node, peer, is_by_peer, err, text);
 }

@@ -148,10 +148,8 @@ static void driver_new(struct node *node, const struct node_boot *boot)
         driver->boot.limits = &driver->limits;
     }
 
-    /* The timers of the next tick and of the once-a-second work start now. */
     driver->last_tick_ms = driver->last_each_second_ms = node->now_ms;
 
-    /* Two parts are shared with other threads: the options that can change while the node runs, and the statistics. */
     tune_new(node);
     stats_new(node);
 }
@@ -163,7 +161,6 @@ static void driver_free(struct node *node)
     free(node->driver);
 }
 
-/* Creates a group for each slot, and the lists of the groups for which the loop has work. */
 static void groups_new(struct node *node)
 {
     node->groups_count = node->options.slot_count;

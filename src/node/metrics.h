@@ -144,7 +144,6 @@ struct node_metrics {
     struct node_overdue overdue[NODE_WORKS];
 };
 
-/* Copies all metrics of the node to *ret. */
 void node_get_metrics(struct node *node, struct node_metrics *ret);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A node of a cluster: the public header for src/http and cmd/lethed. Code that runs the node's loop
- * uses driver.h. Thread: any, except where a comment says otherwise. */
+/* A node of a cluster: the public header for src/http and cmd/lethed. Code that runs the loop uses driver.h.
+ * Thread: any, except where a comment says otherwise. */
 #ifndef NODE_H
 #define NODE_H
 
@@ -38,7 +38,7 @@ struct node_options {
     char listen[NODE_ADDRESS_MAX_BYTES];       /* host:port for other nodes; "": none */
     char http_address[NODE_ADDRESS_MAX_BYTES]; /* host:port; reported to other nodes */
     /* Memory limit for each buffer of log entries: entries that wait to be written, to be sent to a peer or to be
-     * applied, and the newest entries that are kept in memory. The commands of open calls may use four times as much;
+     * applied, and the newest entries that are kept in memory. The commands of open calls may use twice as much;
      * further commands get BUSY. */
     uint64_t buffer_bytes;
     uint32_t read_threads_max;   /* at least 2 */
@@ -457,7 +457,6 @@ struct node_cluster {
     node_id removed[NODE_REMOVED_MAX]; /* nodes that were removed permanently */
 };
 
-/* Copies the state of this node and of the cluster, as far as this node knows it. */
 void node_get_cluster(struct node *node, struct node_cluster *ret);
 uint32_t node_slot_count(const struct node *node);
 /* Returns the cluster time before which delete records and jobs may have expired. */
@@ -467,12 +466,11 @@ node_id node_self(const struct node *node);
 /* Returns whether this is a newly restored node that is still asking the members whether the old cluster runs. If it
  * does, the node ends with the fatal error ERR_REPLACED. */
 bool node_is_asking(const struct node *node);
-uint64_t node_lag_threshold(const struct node *node); /* the option replica_lag_threshold */
+uint64_t node_lag_threshold(const struct node *node); /* the option cluster.replica_lag_threshold */
 /* Returns the key with which this node signs certificates of erasure. Thread: any */
 const struct certificate_key *node_key(const struct node *node);
 
-/* Returns the cluster time (time/cluster_time.c) in milliseconds since 1970. node, msg and http use only this time, not
- * the wall clock.
+/* Returns the cluster time in milliseconds since 1970. node, msg and http use only this time, not the wall clock.
  * Thread: any */
 uint64_t node_time_ms(const struct node *node);
 /* Returns the cluster time minus age_ms, as the cutoff for everything that expires. Returns 0 if nothing may expire
@@ -484,8 +482,8 @@ uint32_t node_feature_level(const struct node *node); /* the level of this build
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
 /* As node_get_slot, but never blocks: has_counts is false if the counts are not in memory. */
 bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
-/* Copies the part of a slot's status that needs no read of the database. The slot's counts and its digest are left out,
- * so ret->has_counts is false. Returns false if there is no such slot. */
+/* Copies the part of a slot's status that needs no read of the store. The slot's counts and its digest are left out, so
+ * ret->has_counts is false. Returns false if there is no such slot. */
 bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret);
 /* Whether this node has a replica of the slot but knows no leader, and no leadership transfer is under way. Does not
  * read the store. */

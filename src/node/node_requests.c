@@ -3,8 +3,8 @@
  * its store, to report its state (report.h), to clear an alarm, or to sign a statement for a certificate of erasure
  * (erasure/attest.c).
  *
- * All these requests have the kind NODE_CALL_JOB, even if they are not about a job. A request for another node is
- * forwarded directly to that node, at most once, as a CALL_ADMIN request. No slot needs to have a leader.
+ * A request for another node is forwarded directly to that node, at most once, as a CALL_ADMIN request. No slot needs
+ * to have a leader.
  *
  * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a family of rows, or
  * the kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
@@ -14,7 +14,6 @@
 #include "node/report.h"
 #include "node/state/node_state.h"
 
-/* Clears the alarm that has the name `slug` in the API, such as "nospace". */
 static enum err clear_alarm(struct node *node, struct bytes slug, struct why *why)
 {
     for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++)
@@ -49,9 +48,6 @@ static void answer_request(struct group *group, struct node_call *call)
 
     bool is_well_formed = reader_is_done(&reader) && text.len <= JOBS_REQUEST_TEXT_MAX;
 
-    /* To attest an erasure, the node reads the stored rows of the delete or delete job whose id is `text`. This thread
-     * must not wait for the disk. So if the rows are not in memory, attest_ensure_rows has another thread read them,
-     * and returns false. answer_request is called again after that read. */
     if (is_well_formed && kind == NODE_JOB_ASK_ATTEST && !attest_ensure_rows(group, call, text))
         return;
 
@@ -79,7 +75,6 @@ void node_request_call(struct group *group, struct node_call *call)
     struct node *node = group->node;
     char text[160];
 
-    /* job.node 0 means this node. A request from another node is never forwarded again. */
     if (call->priv.is_remote || call->job.node == 0 || call->job.node == node->options.id) {
         answer_request(group, call);
         return;

@@ -57,7 +57,7 @@ struct node_job {
     uint32_t items_count, items_left_out; /* items_left_out: items dropped because of NODE_JOB_ITEMS_MAX */
 };
 
-/* Starts a consistency check of one slot, or of all (-1): every replica computes its digest from
+/* Starts a check of one slot, or of all (-1): every replica computes its digest from
  * the stored rows at the same log index. The job's items have, for each slot and replica, "ok",
  * "diverged", or "unchecked" with the reason. Fills ret_id (NODE_JOB_ID_BYTES).
  * Errors: ERR_NOT_FOUND  there is no such slot
@@ -137,7 +137,6 @@ struct node_copies {
     uint32_t wanted;
     uint32_t up; /* voting replicas on nodes that are up, in the slot that has the fewest */
 };
-/* Returns how many copies each slot should have, and how many are up in the slot that has the fewest. */
 struct node_copies node_get_copies(struct node *node);
 
 /* A full backup counts as a backup of both kinds, and a differential one only as NODE_BACKUP_ANY. */

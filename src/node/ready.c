@@ -36,7 +36,6 @@ static void limit_index_awaited_at_start(struct group *group, raft_index last)
         group->last_at_start = last;
 }
 
-/* Removes the log entries from index `from` on, which a new leader overwrites. */
 static void truncate_log(struct group *group, raft_index from)
 {
     assert(from > 0);
@@ -81,7 +80,6 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
     tail_append(&group->tail, entry->pos.index, entry->pos.term, entry->kind, payload);
     group_log_appended(group, row.payload.len);
 
-    /* Prefetch the rows that the command will need when it is applied. */
     if (entry->kind == RAFT_ENTRY_DATA)
         reads_for_new_entry(group, entry->pos.index, payload);
     group->last = entry->pos;
@@ -104,7 +102,7 @@ static void begin_incoming_install(struct group *group, const struct raft_update
     /* The new rows may bring back messages whose bytes this node has already purged. */
     purge_on_install(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
     receiver_begin(group, &update->install_in, update->leader, update->term);
-    replica_returns(group);             /* cancels a pending removal of this replica */
+    replica_returns(group);
     group_log_run_compact_calls(group); /* resumes the requests that wait to compact the log */
 }
 
@@ -139,10 +137,8 @@ static void add_writes(struct group *group, const struct raft_update *update)
         ticket->slot = group->slot;
         ticket->seq = update->seq;
 
-        /* The ticket also carries what to record in the promise file: the term, the vote, and the last log entry that
-         * this node acknowledges. A truncation or an install can remove an entry that the file already records.
-         * is_rewritten warns the disk thread of that, so that a restart does not mistake the removal for a lost
-         * write. */
+        /* A truncation or an install can remove an entry that the promise file already records. is_rewritten warns the
+         * disk thread of that, so that a restart does not mistake the removal for a lost write. */
         ticket->is_rewritten = update->truncate_from != 0 || (update->flags & RAFT_UPDATE_INSTALLED) != 0;
         ticket->promise = (struct promise_row){.term = group->term,
                                                .vote = group->vote,
@@ -212,8 +208,7 @@ static uint32_t fill_from_tail(struct group *group, raft_index from, raft_index 
     return count;
 }
 
-/* Passes the packet to the network, with the given priority. If the packet is dropped, tells the core, which then
- * probes the peer again. */
+/* If the network drops the packet, tells the core, which then probes the peer again. */
 static void transmit(struct group *group, const struct raft_packet *packet, enum node_priority priority)
 {
     struct node *node = group->node;
@@ -268,7 +263,6 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
 
 void ready_send(struct group *group, const struct raft_packet *packet)
 {
-    /* The core names the entries of an APPEND only by their indexes. They must be loaded first. */
     bool has_entries = packet->kind == RAFT_APPEND && packet->first != 0 && packet->first <= packet->last;
     if (has_entries) {
         send_entries(group, packet);
@@ -302,8 +296,7 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
     assert(from <= to && to <= group->commit && to <= group->last.index);
     assert(replica_is_complete(group) || group->state == REPLICA_FINISHING);
 
-    /* A replica halts when it finds a damaged row while it applies an entry. It then skips all entries, because an
-     * install will replace its rows. */
+    /* A halted replica skips all entries, because an install will replace its rows. */
     if (replica_is_halted(group)) {
         group->applying = to;
         return;
@@ -346,8 +339,6 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
     group->applying = to;
 }
 
-/* Copies the leader and this node's role from the update to the group. If either has changed, sets is_publish_due, so
- * that other threads get the node's new status at the end of this turn. */
 static void copy_leader_and_role(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
@@ -367,7 +358,6 @@ static void copy_leader_and_role(struct group *group, const struct raft_update *
     }
 }
 
-/* Called when the slot's Raft configuration has changed: passes the new voters to the group and to members/. */
 static void follow_new_config(struct group *group)
 {
     struct raft_status status;
@@ -391,7 +381,6 @@ static void update_outgoing_installs(struct group *group, const struct raft_upda
  * delayed, because the leader sends the commit index at once for them. */
 static void schedule_commit_report(struct group *group)
 {
-    /* An empty link means that no such packet is scheduled for this group yet. */
     if (list_is_empty(&group->commit_due) && raft_owes_commit(group->raft)) {
         group->commit_due_ms = group->node->now_ms + NODE_COMMIT_REPORT_MS;
         list_append(&group->node->commits_due, &group->commit_due);
@@ -423,7 +412,6 @@ static void evict_replicated_entries(struct group *group)
     tail_evict(&group->tail, MIN(replicated_index, group->applying));
 }
 
-/* Takes one update from the group's core, and carries it out in the order that the top of this file gives. */
 static void carry_out_update(struct group *group)
 {
     struct node *node = group->node;
@@ -432,9 +420,7 @@ static void carry_out_update(struct group *group)
     uint64_t tail_bytes_before = group->tail.bytes;
     assert(node->tail_bytes >= tail_bytes_before);
 
-    /* Detect a change of leader now, before the steps below overwrite the group's term, leader and role.
-     * group_detect_handover records whether the change was planned, so that a planned change is not reported as an
-     * outage. */
+    /* Detect a change of leader now, before the steps below overwrite the group's term, leader and role. */
     bool is_leader_changed = update.leader != group->leader || update.role != group->role;
     group_detect_handover(group, update.leader, update.term);
 
@@ -459,10 +445,9 @@ static void carry_out_update(struct group *group)
     if (is_leader_changed && group->leader != 0)
         route_leader_changed(group);
 
-    /* Free the entries that are no longer needed in memory, and update the total size of all log tails. */
     evict_replicated_entries(group);
     node->tail_bytes += group->tail.bytes - tail_bytes_before; /* also right if the tail has shrunk */
-    schedule_commit_report(group);                             /* followers must learn of a new commit index */
+    schedule_commit_report(group);
 
     assert(group->base.index <= group->last.index);
     assert(group->applied <= group->applying);

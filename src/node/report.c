@@ -21,10 +21,9 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
         snprintf(ret[NODE_READY_STOPPING].text, sizeof(ret->text), "the server is stopping");
     }
 
-    /* Can this node work as a member of the cluster? `rejection` is the error with which it refuses requests, or OK.
-     * `notice` is an explanation for the operator, or empty. A notice alone also makes the node unready, for example
-     * while the nodes' clocks disagree. If both are set, show the error's standard text, except for ERR_NEW_DIRECTORY,
-     * where the notice has more detail. */
+    /* Can this node work as a member of the cluster? A notice alone also makes the node unready, for example while the
+     * nodes' clocks disagree. If both are set, show the error's standard text, except for ERR_NEW_DIRECTORY, where the
+     * notice has more detail. */
     if (cluster->rejection != OK) {
         bool prefers_notice = cluster->rejection == ERR_NEW_DIRECTORY && cluster->notice[0] != '\0';
         ret[NODE_READY_CLUSTER].err = cluster->rejection;

@@ -57,7 +57,6 @@ void stats_free(struct node *node)
 
 /* ---- publishing: loop ------------------------------------------------------------------------ */
 
-/* Translates how the leader's Raft core replicates to a peer into the state that the API shows. */
 static enum node_progress progress_of(const struct raft_progress_status *peer)
 {
     if (!peer->active)
@@ -186,14 +185,12 @@ static bool is_replaying(const struct group *group)
     return group->applied < group->applying || has_new_leader;
 }
 
-/* Copies the state of a group to its view. struct node_slot in node.h describes the fields. */
 static void update_view(struct group *group, struct node_slot *view)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* A slot briefly has no leader during a handover, and that must not look like an outage. If `status` shows that a
-     * handover has just begun, record its time in group->handover_ms, which is published with the view. */
+    /* A slot briefly has no leader during a handover, and that must not look like an outage. */
     group_detect_handover(group, status.leader, status.term);
 
     view->slot = group->slot;
@@ -235,7 +232,6 @@ static void update_view(struct group *group, struct node_slot *view)
         view->replicas_count = 0;
 }
 
-/* Sets the metrics that only the loop can compute. */
 static void fill_gauges(struct node *node, struct node_metrics *ret)
 {
     ret->unapplied_entries = ret->slots_full = 0;
@@ -249,9 +245,8 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
     ret->tail_bytes = node->tail_bytes;
     ret->log_max_bytes = node->options.log_max_bytes;
 
-    /* For each kind of background work, such as purges or expiry, ret->overdue describes the work that is furthest
-     * behind schedule. Each function below overwrites an element if it finds a worse delay. Some work is done only
-     * by a slot's leader. */
+    /* Each function below overwrites an element of ret->overdue if it finds a worse delay. Some work is done only by a
+     * slot's leader. */
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);
@@ -296,8 +291,6 @@ void stats_publish(struct node *node)
     mutex_unlock(&node->view_lock);
 }
 
-/* The callback for checked_ensure_rows in stats_slot_call: reads the counts of the slot (channels, delete records),
- * only to bring their rows into memory. The result is not needed. */
 static void prefetch_counts(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;
@@ -310,8 +303,6 @@ void stats_slot_call(struct group *group, struct node_call *call)
     if (route_to_leader(group, call))
         return;
 
-    /* node_get_slot will read stored rows, but the loop must not wait for the disk. If the rows are not in memory,
-     * checked_ensure_rows has another thread load them, and returns false. This function is then called again. */
     if (!checked_ensure_rows(group, call, prefetch_counts, /* arg */ 0))
         return;
 
@@ -323,8 +314,6 @@ void stats_slot_call(struct group *group, struct node_call *call)
     waiter_finish(group->node, call, OK, NULL);
 }
 
-/* With NODE_CALL_REPLICAS, a slot's leader asks the nodes up to which log index they have applied and purged the slot.
- * This function gives this node's answer. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
     struct raft_status status;
@@ -369,8 +358,8 @@ static void add_returning_nodes(const struct group *group, struct node_admin *ad
     }
 }
 
-/* With NODE_CALL_REPLICAS, the leader has asked each replica how far it has applied and purged. This function completes
- * the result once all have answered or failed to. admin has one item for each replica. */
+/* Completes the result of NODE_CALL_REPLICAS once all replicas have answered or failed to. admin has one item for each
+ * replica. */
 static void replicas_answered(struct group *group, struct node_call *call, struct node_admin *admin)
 {
     struct raft_status status;
@@ -379,8 +368,7 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
 
-        /* Distinguish two cases: a replica is silent if it did not answer this call, and unheard if it has never
-         * replied to this leader at all. So far, item->unheard is set in both cases. */
+        /* So far, item->unheard is set both for silent and for unheard replicas. */
         item->is_silent = item->unheard;
 
         /* If the replica is only silent, take its applied index from its last reply to the leader's Raft core. */
@@ -390,7 +378,6 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         }
     }
 
-    /* Also list the nodes that are not replicas now, but may return with an old copy of the data. */
     add_returning_nodes(group, admin);
     call->admin = admin;
 
@@ -398,8 +385,6 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
     proof_finish_call(group, call);
 }
 
-/* The leader asks all replicas with fan_out, which sends each of them a copy of the call with is_part set. These
- * copies also arrive in this function. */
 void stats_replicas_call(struct group *group, struct node_call *call)
 {
     if (call->priv.is_part) {
@@ -537,8 +522,6 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     if (!node_get_slot_without_counts(node, slot, ret))
         return false;
 
-    /* A caller that must not block, such as node_try_get_slot, tells the store beforehand to refuse reads that would
-     * wait for the disk. If the store has refused a read (store_would_have_waited), the counts are left out. */
     ret->has_counts = msg_get_slot_state(node->msg, slot, &state, /* why */ NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;
@@ -686,8 +669,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     /* Read under the lock, so that no peer's contact_ms is later than now_ms */
     uint64_t now_ms = node_now_us(node) / 1000;
 
-    /* Copy what the loop has published. A healthy loop renews progress_ms once per tick, and the node is stalled if
-     * that is more than STALLED_MS late. */
+    /* Copy what the loop has published. A healthy loop renews progress_ms once per tick. */
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
     ret->is_stalled = now_ms > node->driver->views->progress_ms + STALLED_MS + node->options.tick_ms;
     ret->readiness = node->driver->views->readiness;
@@ -803,8 +785,7 @@ void node_get_overdue(struct node *node, struct node_overdue ret[NODE_WORKS])
 
 void node_get_metrics(struct node *node, struct node_metrics *ret)
 {
-    /* Begin with the gauges that the loop has published. All other values are read now: each list, such as
-     * NODE_COUNTERS, expands X once for each of its metrics. */
+    /* Begin with the gauges that the loop has published. All other values are read now. */
     mutex_lock(&node->view_lock);
     *ret = node->driver->views->gauges;
     mutex_unlock(&node->view_lock);

@@ -38,7 +38,7 @@ enum err node_tune(struct node *node, const struct node_options *options, struct
     node->driver->tune->pending = *options;
     mutex_unlock(&node->driver->tune->lock);
     atomic_store(&node->driver->tune->has_pending, true);
-    node->world.wake(node->world.arg); /* the loop may be asleep */
+    node->world.wake(node->world.arg);
     return OK;
 }
 
@@ -50,8 +50,6 @@ void tune_apply(struct node *node)
     /* Clear the flag before copying, so that a concurrent change is not lost */
     atomic_store(&node->driver->tune->has_pending, false);
 
-    /* CONFIG_TABLE lists all options. Here it expands to one assignment from `from` to `to` for each option that may
-     * change while the node runs. */
     struct node_options before = node->options;
     mutex_lock(&node->driver->tune->lock);
     struct node_options *to = &node->options, *from = &node->driver->tune->pending;

@@ -114,19 +114,14 @@ static void start_new_work(struct node *node)
 {
     last_backup_turn(node);
 
-    /* The loop must not wait for the disk, so other threads read rows for it. reads_turn advances these reads, and
-     * checked_turn resumes the calls whose rows have arrived. */
     reads_turn(node);
     checked_turn(node);
 
-    /* Start the calls that other threads have queued. If one is a command, tell members_note_write: a node that was
-     * restored from a backup must remember that it now has data which the backup lacks. */
+    /* Start the calls that other threads have queued. */
     bool has_new_command = calls_take(node);
     if (has_new_command)
         members_note_write(node);
 
-    /* Start queued maintenance: a compaction, checks of the slots in which a read has met damage, an operator's
-     * check. */
     compaction_turn(node);
     damage_run(node);
     check_job_turn(node);
@@ -151,8 +146,6 @@ void node_turn(struct node *node)
         return;
     }
 
-    /* Another thread sets `draining` to stop the node. The first turn that sees it begins to hand over the leaderships,
-     * and asks running checks of the data to end. */
     if (atomic_load_explicit(&node->draining, memory_order_relaxed) && !node->has_begun_drain) {
         node->has_begun_drain = true;
         route_drain(node);
@@ -188,7 +181,6 @@ void node_turn(struct node *node)
     if (node->is_failed)
         return;
 
-    /* Other threads get a new copy of the state at each tick, and at once after a change of leader or readiness. */
     bool has_ticked = node->driver->last_tick_ms != ticked_before_ms;
     if (has_ticked || node->is_publish_due) {
         node->is_publish_due = false;

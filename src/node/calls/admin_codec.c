@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* When a node forwards an admin call to another node, such as a slot's leader, this file converts the call and its
- * result to bytes and back. Each *_fields function both encodes and decodes, depending on the codec (base/codec.h).
+ * result to bytes and back.
  *
- * An *admin call* is any call to a node except a command or a read: a request of an operator, or of another node.
- *
- * The last argument of codec_u8 and similar functions is the largest value that decoding accepts. */
+ * An *admin call* is any call to a node except a command or a read: a request of an operator, or of another node. */
 #include "node/calls/admin_codec.h"
 
 #include <stdlib.h>
@@ -16,8 +14,7 @@
 #include "raft/raft.h"
 #include "wire/limits.h"
 
-/* Encodes or decodes the arguments that belong to the kind of the call. Commands and reads are no admin calls, so
- * they are malformed here. */
+/* Commands and reads are no admin calls, so they are malformed here. */
 static void argument_fields(struct codec *codec, struct node_call *call)
 {
     switch (call->kind) {
@@ -56,8 +53,7 @@ static void argument_fields(struct codec *codec, struct node_call *call)
     }
 }
 
-/* Encodes or decodes a whole request: the kind of the call, its arguments, and call->command. In an admin call,
- * `command` is an optional block of further data, which is already encoded. */
+/* In an admin call, `command` is an optional block of further data, which is already encoded. */
 static void request_fields(struct codec *codec, struct node_call *call)
 {
     uint8_t kind = (uint8_t)call->kind;
@@ -69,7 +65,6 @@ static void request_fields(struct codec *codec, struct node_call *call)
         call->kind = (enum node_call_kind)kind;
     argument_fields(codec, call);
 
-    /* A call to all replicas of a slot is split into one call for each replica. These calls have is_part set. */
     codec_bool(codec, &call->priv.is_part);
     codec_bool(codec, &has_command);
     codec_block(codec, &command, SIZE_MAX);
@@ -92,7 +87,6 @@ bool admin_decode_request(struct bytes bytes, struct node_call *call)
     return codec_is_done(&codec);
 }
 
-/* Encodes or decodes the status of one replica, which is part of the status of its slot. */
 static void replica_fields(struct codec *codec, struct node_replica *replica)
 {
     codec_bool(codec, &replica->leader);
@@ -106,8 +100,7 @@ static void replica_fields(struct codec *codec, struct node_replica *replica)
                   &replica->transfer_eta_ms);
 }
 
-/* Encodes or decodes the status of a slot, as its leader reports it: only the fields that /v1/slots shows. The
- * others arrive as zero. */
+/* Only the fields that /v1/slots shows are sent. The others arrive as zero. */
 static void slot_fields(struct codec *codec, struct node_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
@@ -133,7 +126,6 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
         replica_fields(codec, &slot->replicas[i]);
 }
 
-/* Encodes or decodes one member's part of the result of an admin call. */
 static void item_fields(struct codec *codec, struct node_admin_item *item)
 {
     CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied, &item->purged[PURGE_ALL],
@@ -145,8 +137,7 @@ static void item_fields(struct codec *codec, struct node_admin_item *item)
     codec_string(codec, item->skipped_reason, sizeof(item->skipped_reason));
 }
 
-/* Encodes or decodes the result of an admin call. All fields are sent, also those that the kind of the call does not
- * use. */
+/* All fields are sent, also those that the kind of the call does not use. */
 static void admin_fields(struct codec *codec, struct node_admin *admin)
 {
     /* The result of a COLLECT call. */

@@ -3,8 +3,8 @@
  * refuses new commands at once (QUEUE_FULL), so that the accepted ones are answered in time. Reads do not count:
  * they are short and do not wait for a sync.
  *
- * The limit, or *window*, is at most `submit_max_commands`. At each tick it shrinks by an eighth if more than one in 16
- * commands were late (took longer than NODE_ADMIT_TARGET_MS), and by half if most were. Otherwise it grows by an
+ * The limit (calls->window) is at most `submit_max_commands`. At each tick it shrinks by an eighth if more than one in
+ * 16 commands were late (took longer than NODE_ADMIT_TARGET_MS), and by half if most were. Otherwise it grows by an
  * eighth. It never falls below NODE_ADMIT_MIN, so that a slow disk alone cannot lock out a few clients. The limit does
  * not change while no command is answered, for example without a leader. */
 #include "node/calls/state.h"
@@ -22,7 +22,6 @@ bool admission_is_full(const struct node *node)
 
 bool admission_try_admit(struct node *node, struct node_call *call)
 {
-    /* Only commands are limited. is_admitted tells admission_release that the call was counted. */
     call->priv.is_admitted = call->kind == NODE_CALL_COMMAND;
     if (!call->priv.is_admitted)
         return true;

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes calls wait until the rows that they need are in memory (disk/reads.h).
  *
- * If a slot has only one voter, a command that needs a damaged row would halt it. So that voter checks each command
- * before proposing it: it looks up the command's rows, and refuses it if one is damaged. Later commands of the slot
- * wait behind a command that is being checked, so that they keep their order.
+ * If a slot has only one voter, a command that needs a damaged row would halt it. So that voter looks up the rows of
+ * each command before proposing it. Later commands of the slot wait behind a command that is being checked, so that
+ * they keep their order.
  *
  * Other calls wait here so that the loop does not block on the disk. They need not keep their order. */
 #include "node/calls/state.h"
@@ -11,7 +11,6 @@
 #include "node/health/fail.h"
 #include "node/limits.h"
 
-/* Returns why a command is refused after the read of its rows has failed with err. */
 static const char *refusal_text(const struct group *group, enum err err)
 {
     if (err != ERR_CORRUPT)
@@ -36,9 +35,7 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
 
-    /* A command with is_checked has already waited here and passed its check.
-     *
-     * A slot with several voters needs no check, because another voter can take over if this node halts. But commands
+    /* A slot with several voters needs no check, because another voter can take over if this node halts. But commands
      * may still be queued from a time when the slot had only one voter, and a new command must not overtake them. */
     bool is_queue_empty = list_is_empty(&calls->unchecked);
     if (call->priv.is_checked || (is_queue_empty && !group_is_only_voter(group)))
@@ -60,13 +57,11 @@ bool checked_allows(struct group *group, struct node_call *call)
     call->priv.stage = WAITER_UNCHECKED;
     list_append(&calls->unchecked, &call->priv.link);
 
-    /* Add the slot to the node's list of slots with waiting commands. An empty link means that it is not listed yet. */
     if (list_is_empty(&calls->checking_link))
         list_append(&group->node->calls->groups_checking, &calls->checking_link);
     return false;
 }
 
-/* Makes the call wait for call->priv.prefetch, in no order with other calls. checked_turn starts it again. */
 static void wait_for_rows(struct group *group, struct node_call *call)
 {
     call->priv.prefetch_rounds++;
@@ -91,10 +86,7 @@ bool checked_ensure_rows(struct group *group, struct node_call *call, reads_func
 
 struct blob *checked_payload(struct group *group, struct node_call *call)
 {
-    /* `stripped` becomes a copy of the command without the payloads that must not enter the log. It stays NULL if the
-     * command has no such payload. Finding them may need rows that are not in memory. Normally reads_withhold then
-     * starts a prefetch, and the call comes back here later. After too many such rounds, msg_withhold reads the rows
-     * directly, even though that blocks the loop. */
+    /* After too many prefetches, msg_withhold reads the rows directly, even though that blocks the loop. */
     struct blob *stripped = NULL;
     if (call->priv.prefetch_rounds >= NODE_PREFETCH_ROUNDS)
         stripped = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));
@@ -114,13 +106,12 @@ void checked_release_prefetch(struct node_call *call)
     call->priv.prefetch = NULL;
 }
 
-/* Starts a call again that has waited for a prefetch, or behind the checks of earlier commands. */
 static void restart_call(struct group *group, struct node_call *call)
 {
     checked_release_prefetch(call);
     list_remove(&call->priv.link);
     call->priv.stage = WAITER_NEW;
-    call->priv.is_checked = true; /* so that checked_allows lets it pass */
+    call->priv.is_checked = true;
     route_dispatch(group, call);
 }
 
@@ -132,7 +123,7 @@ static void resume_commands(struct group_calls *calls)
         struct node_call *call = CALL_OF(item);
         struct why why;
 
-        /* A command without a prefetch has passed its check, and has only waited for its turn. */
+        /* A command without a prefetch has passed its check, and has only waited behind others. */
         enum err err = call->priv.prefetch == NULL ? OK : prefetch_result(call->priv.prefetch, &why);
         if (err == ERR_WOULD_WAIT)
             return;
@@ -144,7 +135,6 @@ static void resume_commands(struct group_calls *calls)
         restart_call(calls->group, call);
     }
 
-    /* No command waits any more, so checked_turn need not visit this slot. */
     list_remove(&calls->checking_link);
 }
 

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends one request to all nodes that hold a slot, and collects their answers. This is used for log compactions,
- * checks, and the status of replicas. Each node gets its own copy of the call (a *part*), and the original call ends
- * when all parts have ended. A call that asks whether a delete is purged also goes to the nodes that may have held the
- * slot before.
- *
- * A struct fan is the state of one original call. Its result (struct node_admin) has one item for each node. */
+/* Sends one request to all nodes that hold a slot, and collects their answers. Each node gets its own part of the call,
+ * a copy with priv.is_part set, and the original call ends when all parts have ended. A call that asks whether a delete
+ * is purged also goes to the nodes that may have held the slot before. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,8 +27,6 @@ struct fan_part {
     bool is_member; /* `to` is a member of the slot, not a former replica */
 };
 
-/* Drops one reference to the fan. Each unfinished part has one, and so has fan_out while it starts the parts. After the
- * last, ends the original call (or lets on_all do so), and frees the fan. */
 static void fan_unref(struct fan *fan)
 {
     assert(fan->references > 0);
@@ -161,7 +156,7 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
 
     call->on_done = part_done;
     call->arg = part;
-    waiter_open(node, call); /* registers the deadline */
+    waiter_open(node, call);
 
     /* This node runs its own part directly. A part that cannot be sent ends at once, as if the link had closed. */
     if (to == node->options.id)
@@ -177,13 +172,12 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
     fan->group = group;
     fan->on_all = on_all;
     fan->admin = alloc_zero(sizeof(*fan->admin));
-    fan->references = 1;            /* so that parts that end at once cannot free the fan before all have started */
-    waiter_pend(group->node, call); /* the original call waits for its parts */
+    fan->references = 1; /* so that parts that end at once cannot free the fan before all have started */
+    waiter_pend(group->node, call);
 
     node_id members[GROUP_NODES_MAX];
     uint8_t count = group_list_nodes(group, members);
 
-    /* Each member gets an item of the result. The remaining items are free for former replicas. */
     fan->free_items = ARRAY_LEN(fan->admin->items) - count;
     for (uint32_t i = 0; i < count; i++)
         start_part(group, fan, members[i], /* is_member */ true);
@@ -196,5 +190,5 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
             start_part(group, fan, id, /* is_member */ false);
     }
 
-    fan_unref(fan); /* all parts have started */
+    fan_unref(fan);
 }

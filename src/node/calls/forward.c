@@ -36,7 +36,6 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     if (call->priv.hops >= FORWARD_HOPS_MAX || call->deadline_ms <= node->now_ms)
         return false;
 
-    /* A command is sent as it is. Other calls are encoded into `body`. */
     struct buf body = BUF_INIT;
     uint64_t left_ms = call->deadline_ms - node->now_ms;
     bool is_command = call->kind == NODE_CALL_COMMAND;
@@ -63,7 +62,6 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     if (!did_send)
         return false;
 
-    /* Wait for the response, which node_receive_response finds by the id of the request. */
     call->priv.hops++;
     call->priv.id = request.id;
     call->priv.forwarded_to = to;
@@ -163,18 +161,15 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     }
 
     enum err err = response->err;
-    /* Most calls are for whichever node leads the slot, so they can be retried elsewhere. Two kinds cannot. A
-     * NODE_CALL_JOB asks one particular node about itself, for example about its alarms. And a call that all members
-     * must carry out is split into one call for each member; these calls have is_part set. */
+    /* A NODE_CALL_JOB and a part of a fan-out are for one particular node, so they cannot be retried elsewhere. */
     bool is_for_leader = call->kind != NODE_CALL_JOB && !call->priv.is_part;
 
-    /* A refused call was certainly not applied. If the refusal names another leader, send the call there. */
     bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
     if (is_for_leader && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {
         if (route_end_if_abandoned(node, call))
             return;
         forward_stop_waiting(node, call);
-        list_remove(&call->priv.link); /* from the list of forwarded calls */
+        list_remove(&call->priv.link);
         if (forward_call(node_group(node, call->slot), call, response->leader))
             return;
     }
@@ -191,7 +186,6 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
             return;
     }
 
-    /* The call is not retried, so the response is its outcome. */
     if (is_for_leader && starts_or_stops)
         err = ERR_NO_LEADER; /* the client must not think that this node is starting or stopping */
 
@@ -264,7 +258,6 @@ static void copy_trace_ids(struct remote_call *remote, const struct call_request
     remote->call.trace_id = remote->trace_id;
 }
 
-/* Called when a call from another node has ended: logs it, sends the response, and frees the call. */
 static void remote_done(struct node_call *call, void *arg)
 {
     struct remote_call *remote = arg;
@@ -299,12 +292,9 @@ static bool decode_request(struct node *node, const struct call_request *request
 
 node_id forward_sender(const struct node *node, const struct node_call *call)
 {
-    /* forward_receive gives each call from another node the callback remote_done, and a struct remote_call as its
-     * argument. */
     return call->on_done == remote_done ? ((const struct remote_call *)call->arg)->from : node->options.id;
 }
 
-/* Returns whether the request is a NODE_CALL_ANNOUNCE, with which a node passes on the member table. */
 static bool is_announcement(const struct call_request *request)
 {
     struct node_call call = {0};
@@ -314,7 +304,6 @@ static bool is_announcement(const struct call_request *request)
     return ret;
 }
 
-/* Answers a request with the error err and its standard text, without starting a call. */
 static void refuse(struct node *node, node_id from, const struct call_request *request, enum err err)
 {
     struct node_call refused = {.err = err};
@@ -351,7 +340,6 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
     call->arg = remote;
     copy_trace_ids(remote, request);
 
-    /* After a successful start, remote_done sends the response. After an error, on_done is not called. */
     struct why why = {0};
     enum err err;
     if (decode_request(node, request, call))

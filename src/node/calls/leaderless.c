@@ -2,9 +2,8 @@
 /* Lets calls wait while a slot is between two leaders.
  *
  * Leadership moves often: when a node stops, when leaders are balanced, or when an operator requests it. Instead of
- * being refused, a call waits for the next leader, for at most NODE_LEADERLESS_MS and never beyond its deadline.
- * A call waits only if it is certainly not in the Raft log, so it can still be refused. A forwarded call waits on
- * the node that it came from. A call waits in the same way if the leader is not ready for it (route_postpone_or_fail).
+ * being refused, a call waits for the next leader, for at most NODE_LEADERLESS_MS and never beyond its deadline. A call
+ * that is in the Raft log never waits. A forwarded call waits on the node that it came from.
  *
  * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off. */
 #include "node/calls/state.h"
@@ -47,7 +46,7 @@ static bool try_to_wait(struct group *group, struct node_call *call)
     /* A call may wait several times. Only the first time sets the limit. */
     if (call->priv.leader_wait_until_ms == 0)
         call->priv.leader_wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
-    if (call->priv.is_remote) /* a forwarded call waits on the node that it came from */
+    if (call->priv.is_remote)
         return false;
     if (node->is_ending || call->priv.leader_wait_until_ms <= node->now_ms)
         return false;

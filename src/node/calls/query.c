@@ -2,10 +2,8 @@
 /* Forwards a read to another node when this node has no usable copy of the data. It also answers the reads that other
  * nodes forward here.
  *
- * A read is forwarded if this node has no replica of the slot, or if its replica is receiving an install, is
- * quarantined, or is in amnesia. The request says what to read (msg/remote.h). It goes to the slot's leader or, if the
- * leader cannot be reached, to another member. The response has the answers, and node_answer returns them as if they
- * had been read here.
+ * The request says what to read (msg/remote.h). It goes to the slot's leader or, if the leader cannot be reached, to
+ * another member. The response has the answers, and node_answer returns them as if they had been read here.
  *
  * A read has no effects. So if the link breaks, the leader changes, or the other replica is not readable either,
  * another member is asked, up to three times in all. After that the read is refused; its outcome is never unknown.
@@ -38,7 +36,6 @@ enum {
 
 /* ---- requests to other nodes ----------------------------------------------------------------- */
 
-/* Ends a read with an error, and tells the client when to try again. */
 static void refuse(struct group *group, struct node_call *call, enum err err, const char *text)
 {
     call->retry_after_ms = READ_RETRY_MS;
@@ -115,7 +112,6 @@ void query_forward_or_refuse(struct group *group, struct node_call *call)
         return;
     }
 
-    /* During an election, wait for its winner. Only a node with a replica sees the slot's elections. */
     if (leader == 0 && atomic_load(&group->holds) && leaderless_wait_if_leader_expected(group, call))
         return;
     if (!send_to_some_member(group, call))
@@ -209,7 +205,6 @@ static bool read_response_header(struct reader *reader, const struct node_call *
     return reader_varint(reader) == call->read.queries_count && !reader->failed;
 }
 
-/* Ends a read with the answers that another node has sent. node_answer decodes them later. */
 static void query_answered(struct group *group, struct node_call *call, const struct call_response *response)
 {
     struct reader reader = reader_of(response->result);
@@ -301,7 +296,6 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
         return why_set(why, ERR_UNREADY, "node %u sent a malformed answer", (unsigned)call->served_by);
     }
 
-    /* The answer is well formed, but may say that the query failed on the other node. */
     if (ret->err != OK)
         return why_set(why, ret->err, "%.*s", (int)ret->text.len, (const char *)ret->text.data);
     return OK;
@@ -324,7 +318,6 @@ struct remote_read {
     struct why why;
 };
 
-/* Frees the read, and stops counting it towards the limits of query_receive. */
 static void remote_read_free(struct remote_read *remote)
 {
     remote->node->calls->queries_open--;
@@ -397,7 +390,6 @@ static enum err answer_one(struct remote_read *remote, const struct msg_query *q
     return err;
 }
 
-/* Appends the header of the response, which read_response_header reads. */
 static void put_response_header(struct remote_read *remote)
 {
     buf_put_varint(&remote->encoded, remote->call.read.staleness_ms);
@@ -470,7 +462,6 @@ static void remote_read_run(struct node_background_task *task)
         remote->err = answer_one(remote, &call->read.queries[i], max);
 }
 
-/* Called on the loop when the answers are ready: sends the response, and frees the read. */
 static void remote_read_send_answers(struct node_background_task *task)
 {
     struct remote_read *remote = CONTAINER_OF(task, struct remote_read, task);
@@ -510,14 +501,12 @@ static void remote_read_done(struct node_background_task *task)
     query_start_waiting(node);
 }
 
-/* Called instead of remote_read_done if the node stops first: frees the read without a response. */
 static void remote_read_forget(struct node_background_task *task)
 {
     remote_read_free(CONTAINER_OF(task, struct remote_read, task));
 }
 
-/* Answers a read that another node has forwarded here. `call` has just ended. Its task was to wait until this node's
- * store is as up to date as the read requires, so the rows have yet to be read. */
+/* Answers a forwarded read whose READ call has ended. */
 static void on_read_call_done(struct node_call *call, void *arg)
 {
     struct remote_read *remote = arg;
@@ -530,7 +519,6 @@ static void on_read_call_done(struct node_call *call, void *arg)
         return;
     }
 
-    /* A short read is done at once. A longer read would block the loop, so it goes to a read thread. */
     if (answer_on_loop(remote)) {
         remote_read_send_answers(&remote->task);
         return;
@@ -587,7 +575,6 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
     node->calls->queries_open++;
     node->calls->queries_bytes += remote->body->len;
 
-    /* First a READ call waits until the store is up to date. on_read_call_done then reads the rows. */
     struct node_call *call = &remote->call;
     call->kind = NODE_CALL_READ;
     call->slot = request->slot;
@@ -600,7 +587,7 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
     enum err err = decode_request(remote, request->slot, &remote->why);
     if (err == OK)
         err = node_submit(node, call, &remote->why);
-    if (err != OK) { /* the call has not started, so on_read_call_done will not respond */
+    if (err != OK) {
         remote->err = err;
         remote_read_respond(remote, BYTES_NONE);
     }

@@ -8,9 +8,7 @@
  *
  * A replica is *current* if this process knows that it had applied all committed entries a short time ago. A local read
  * of a current replica waits only for min_index. On any other replica it is carried out like a linearizable read,
- * because that replica may have missed a delete.
- *
- * If this node has no readable replica, query.c sends the read to another member. */
+ * because that replica may have missed a delete. */
 #include "node/calls/state.h"
 
 /* How long a replica stays current without news from a leader: the longer of these two. An election takes less. */
@@ -26,9 +24,8 @@ void read_publish_current(struct node *node)
         struct raft_status status;
         raft_status(group->raft, &status);
 
-        /* stale_ticks: how long ago the replica was last known to have applied all committed entries. */
         if (status.stale_ticks >= limit_ms / tick_ms)
-            continue; /* too long ago: current_until_ms is not extended */
+            continue;
 
         /* For example, with a limit of 5 s, a replica that was up to date 2 s ago stays current for 3 s more. */
         uint64_t remaining_ms = limit_ms - status.stale_ticks * tick_ms;
@@ -66,7 +63,6 @@ static void wait_until_call_index_applied(struct group *group, struct node_call 
 {
     assert(call->kind == NODE_CALL_READ);
 
-    /* Do not wait on an unreadable replica either: finish_or_forward then sends the read to another member. */
     if (!replica_may(group, REPLICA_READ) || is_satisfied(group, call)) {
         finish_or_forward(group, call);
         return;
@@ -91,20 +87,17 @@ static void wait_for_read_index(struct group *group, struct node_call *call)
     call->read.staleness_ms = 0;
     list_append(&group->calls->reads_new, &call->priv.link);
 
-    /* Put the slot on the list that read_request_indexes visits, unless it is there already. */
     if (list_is_empty(&group->calls->new_reads_link))
         list_append(&group->node->calls->groups_with_new_reads, &group->calls->new_reads_link);
 }
 
-/* Carries out a read with the consistency NODE_LOCAL, which asks no other node as long as the replica is current. */
 static void read_local(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* Refuse the read if the replica is not readable. It is not forwarded, because NODE_LOCAL demands an answer from
-     * this node. */
+    /* The read is not forwarded, because NODE_LOCAL demands an answer from this node. */
     if (status.amnesia || status.installing || status.quarantined) {
         query_forward_or_refuse(group, call);
         return;
@@ -116,7 +109,6 @@ static void read_local(struct group *group, struct node_call *call)
         return;
     }
 
-    /* A replica that is not current may have missed a delete, so the read must ask the leader after all. */
     if (!node_is_current(node, group->slot)) {
         wait_for_read_index(group, call);
         return;
@@ -160,7 +152,6 @@ void read_start(struct group *group, struct node_call *call)
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
     } else if (!replica_may(group, REPLICA_READ) || should_avoid_damaged_file(group, call)) {
-        /* This node has a replica, but it cannot be read now, or the read might hit a damaged file. */
         query_forward_or_refuse(group, call);
     } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
         /* The client accepts what a recently confirmed leader has applied, so no read index is needed. */
@@ -204,7 +195,6 @@ static void request_read_index(struct group *group)
             continue;
         }
 
-        /* Wait for the read index, which read_index_arrived brings with the same tag. */
         call->priv.id = tag;
         call->priv.stage = WAITER_ASKED;
         list_remove(item);

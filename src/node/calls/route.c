@@ -22,9 +22,7 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
-        /* These two commands erase names of users or channels. The sweep (upkeep/sender_sweep.c) may have just read
-         * such a name, and would bring it back into the log in a command of its own. So record the index of the
-         * erasure. The sweep discards what it has read before this index was applied. */
+        /* These two commands erase names, which the sweep must not bring back into the log (upkeep/sender_sweep.c). */
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
@@ -76,8 +74,7 @@ static void pass_to_leader(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
 }
 
-/* Returns whether this leader is still applying the log that it found when its process started: it has applied no entry
- * after last_at_start, the last index of that log (0 if it was empty). */
+/* Returns whether this leader has applied no entry after last_at_start yet. */
 static bool is_replaying_log(const struct group *group)
 {
     return group->last_at_start > 0 && group->applied <= group->last_at_start;
@@ -97,8 +94,7 @@ static bool refuse_if_unable(struct group *group, struct node_call *call)
         return true;
     }
 
-    /* A job that deletes the messages of several users keeps their names in memory while it runs. Refuse another such
-     * job if those names have reached their limit. */
+    /* A job that deletes the messages of several users keeps their names in memory while it runs. */
     if (msg_lacks_memory_for(node->msg, blob_bytes(call->command))) {
         waiter_finish(node, call, ERR_BUSY, "the users of the running jobs take too much memory: retry later");
         return true;
@@ -143,8 +139,6 @@ static void propose_call(struct group *group, struct node_call *call)
         return;
     }
 
-    /* The only voter of a slot checks the rows first (checked.c). false means that the call now waits for this check,
-     * or has been refused. */
     if (!checked_allows(group, call))
         return;
 
@@ -156,15 +150,12 @@ static void propose_call(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Wait if the log has used up its share of the free disk space (disk/space.c). */
     if (!space_has_share(node)) {
         route_postpone_or_fail(group, call, ERR_BUSY,
                                "too many bytes of commands are under way for the free disk space");
         return;
     }
 
-    /* Build the log entry: the command, minus the message contents that must not reach the log, such as those of a
-     * blocked user. NULL means that the call now waits for a disk read, and starts again afterwards. */
     struct blob *payload = checked_payload(group, call);
     if (payload == NULL)
         return;
@@ -229,7 +220,6 @@ void route_transfer(struct group *group, struct node_call *call)
         return;
     }
 
-    /* transfer.to 0 leaves the choice of the new leader to this node. */
     bool has_named_target = call->transfer.to != 0;
     if (!has_named_target)
         call->transfer.to = route_choose_successor(group);
@@ -243,7 +233,7 @@ void route_transfer(struct group *group, struct node_call *call)
     enum err err = ERR_CONFLICT;
     if (node_peer_is_up(node, call->transfer.to))
         err = raft_transfer(group->raft, call->transfer.to);
-    if (err == ERR_IGNORED || err == ERR_CONFLICT) { /* the core rejects the target, or it is down */
+    if (err == ERR_IGNORED || err == ERR_CONFLICT) {
         const char *text = has_named_target ? "that node cannot lead this slot: it must be a voter that is up, "
                                               "has not lost data, and has no slow disk"
                                             : "no other voter of this slot is up and has all entries";
@@ -306,8 +296,7 @@ void route_drain(struct node *node)
             group_mark_dirty(group);
     }
 
-    /* Keep this node from being elected again. disk_report tells each core whether the node may lead, and a node that
-     * is stopping may not. */
+    /* Keep this node from being elected again. */
     disk_report(node);
 }
 

@@ -84,9 +84,8 @@ void waiter_shorten_deadline(struct node *node, struct node_call *call, uint64_t
 void waiter_end_all(struct node *node); /* ends all open calls because the node stops */
 
 /* ---- checked.c ------------------------------------------------------------------------------- */
-/* The leader calls this before it proposes a command, to keep a command that needs a damaged row out of the log.
- * Returns true if the command may be proposed now. Otherwise checked.c has taken over the call: it has refused the
- * call, or continues it when the check has ended. */
+/* Returns true if the leader may propose the command now. Otherwise checked.c has taken over the call: it has refused
+ * the call, or continues it when the check has ended. */
 bool checked_allows(struct group *group, struct node_call *call);
 void checked_release_prefetch(struct node_call *call);
 

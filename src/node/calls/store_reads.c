@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers queries (node_ask) and opens backups from this node's own store. After each read, checks that the local data
- * could be trusted. If not, the client gets an error instead of the result. The functions run on the caller's thread.
+ * could be trusted. If not, the client gets an error instead of the result.
  * Thread: any. */
 #include <string.h>
 
@@ -29,7 +29,7 @@ static const char *unready_reason(const struct group *group)
 static enum err outcome_for_client(struct node *node, uint32_t slot, enum err err, struct why *why)
 {
     if (err == ERR_DISK_FAILED)
-        atomic_store(&node->read_failed, true); /* the loop then stops the node */
+        atomic_store(&node->read_failed, true);
     if (err == ERR_CORRUPT)
         damage_found(node, slot);
 
@@ -56,7 +56,6 @@ static uint32_t slot_of(const struct node *node, struct channel channel)
     return channel_slot(channel, node->groups_count);
 }
 
-/* Returns the slot whose rows the query reads. */
 static uint32_t query_slot(const struct node *node, const struct msg_query *query)
 {
     switch ((enum msg_query_kind)query->kind) {
@@ -164,9 +163,6 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     if (err == OK && query->kind == MSG_QUERY_DELETE_JOBS && ret->delete_jobs.has_damaged)
         damage_found(node, slot);
 
-    /* Even a successful read may be unusable, for example if an install was replacing the rows meanwhile.
-     * outcome_for_client then returns an error that replaces the answer. If the read's result stands, it returns
-     * `err`. */
     struct why client_why = {.err = OK};
     enum err client_err = outcome_for_client(node, slot, err, &client_why);
     if (client_err != err) {

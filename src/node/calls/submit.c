@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Accepts calls, and passes them to the loop. Calls from other threads go through a queue that the loop empties in each
- * turn; calls from other nodes start at once. This file also creates and frees node->calls, the state that the files of
- * this directory share. */
+ * turn; calls from other nodes start at once. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -18,13 +17,11 @@ static enum err refuse(struct node_call *call, enum err err, const char *text, s
     return why_set(why, err, "%s", text == NULL ? err_sentence(err) : text);
 }
 
-/* Returns whether calls of this kind carry encoded bytes in call->command. */
 static bool has_command(enum node_call_kind kind)
 {
     return kind == NODE_CALL_COMMAND || kind == NODE_CALL_MEMBER || kind == NODE_CALL_ANNOUNCE || kind == NODE_CALL_JOB;
 }
 
-/* Returns whether calls of this kind must name slot 0, because they concern the whole cluster or one node. */
 static bool must_name_slot_0(enum node_call_kind kind)
 {
     return kind == NODE_CALL_MEMBER || kind == NODE_CALL_PLACEMENT || kind == NODE_CALL_ANNOUNCE ||
@@ -58,9 +55,8 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
     if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
         return OK;
 
-    /* A backup was restored while the original cluster still exists. The two clusters must not both serve, so this
-     * node has stopped serving and raised an alarm. Allow JOB calls: the operator needs them to list and clear
-     * alarms. */
+    /* A backup was restored while the original cluster still exists. The two clusters must not both serve, so this node
+     * has stopped serving and raised an alarm. Allow JOB calls: the operator needs them to list and clear alarms. */
     if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
         return OK;
     if (err != OK)
@@ -83,7 +79,6 @@ enum err node_call_start(struct node *node, struct node_call *call, struct why *
     if (err != OK)
         return err;
 
-    /* Count a command as in progress, unless too many are (admission.c). */
     if (!admission_try_admit(node, call)) {
         STAT_ADD(node, proposals_refused_total, 1);
         return refuse(call, ERR_QUEUE_FULL, "too many writes are under way at this node", why);
@@ -211,7 +206,6 @@ void calls_new(struct node *node, call_handler *const *table)
                                                      .on_wake = node->world.wake,
                                                      .arg = node->world.arg});
 
-    /* The window begins at its maximum, and admission.c adapts it. */
     atomic_store(&calls->window, node->options.submit_max_commands);
 
     heap_init(&calls->deadlines);

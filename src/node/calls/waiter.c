@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tracks the open calls, and ends each with its result or at its deadline.
  *
- * The error at the deadline depends on how far the call has come: its *stage* (enum waiter_stage in calls.h). An open
- * call waits in the list of its stage. A command that was not yet proposed or forwarded to another node has certainly
- * changed nothing, so it is refused. In later stages it may still take effect, so its outcome is reported as
- * unknown. */
+ * The error at the deadline depends on the call's stage (enum waiter_stage). */
 #include <stdlib.h>
 #include <string.h>
 
@@ -70,7 +67,6 @@ static void stop_tracking(struct node *node, struct node_call *call)
         call->command = NULL;
     }
 
-    /* Tell admission control whether this call was slow, and that it has ended. */
     admission_note_latency(node, call);
     admission_release(node, call);
 }
@@ -88,8 +84,6 @@ static void set_outcome(struct node *node, struct node_call *call, enum err err,
         call->applied_index = group->applied;
     }
 
-    /* A node that holds a replica of the slot knows the leader from Raft. Any other node knows only what other nodes
-     * have told it (group_node_to_ask). */
     call->leader = atomic_load(&group->holds) ? group->leader : group_node_to_ask(group);
 
     /* After a transfer of the leadership, this node may not have heard from the new leader yet. */
@@ -131,7 +125,6 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
         node->publish_groups(node);
 
-    /* Before the loop sleeps again, have it run the callback that wakes the threads whose calls have ended. */
     notifications_call_ended(node);
 
     /* This comes last, because on_done may free the call. */
@@ -182,7 +175,6 @@ static void end_at_deadline(struct node *node, struct node_call *call)
     }
 }
 
-/* Ends an unfinished call because the node stops. It is refused, unless it may still take effect. */
 static void end_at_shutdown(struct node *node, struct node_call *call)
 {
     bool is_forwarded_change = call->priv.stage == WAITER_FORWARDED && call->kind != NODE_CALL_READ;
@@ -192,7 +184,6 @@ static void end_at_shutdown(struct node *node, struct node_call *call)
         waiter_finish(node, call, ERR_STOPPING, NULL);
 }
 
-/* Returns the open call with the earliest deadline, or NULL. */
 static struct node_call *earliest_call(const struct node *node)
 {
     struct heap_node *first = heap_peek(&node->calls->deadlines);

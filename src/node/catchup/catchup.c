@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state for catch-ups, and passes events to sender.c and receiver.c. catchup.h has the overview. */
+/* Creates the state for catch-ups, and passes events to sender.c and receiver.c. */
 #include <stdlib.h>
 
 #include "base/alloc.h"

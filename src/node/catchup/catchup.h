@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Brings a replica up to date when the leader's log no longer has the entries that it needs. The leader (sender.c)
- * sends rows of its store in chunks: a delta of what has changed, or the full state. The replica (receiver.c) replaces
- * its rows by them. This is called an install or a catch-up. A *session* is the leader's state for one install. The
- * leader first offers the install to the replica, in a Raft packet. The install's *target* is the log position of the
- * sent rows. Thread: loop, unless a comment says otherwise. */
+/* The two sides of an install (../README.md, "How a replica catches up"). A *session* is the leader's state for one
+ * install; Raft knows only its id. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CATCHUP_H
 #define NODE_CATCHUP_H
 
@@ -19,7 +16,7 @@ struct marker;
 struct catchup *catchup_new(uint32_t slots, void (*on_offer)(struct group *group, node_id peer));
 /* Frees the catch-up state of all slots. No background or disk work may be pending. */
 void catchup_free(struct node *node);
-/* Starts the installs that have waited for a free session. Call it in each turn of the event loop. */
+/* Starts the installs that have waited for a free session. Call it in each turn of the loop. */
 void catchup_run(struct node *node);
 /* Ends sessions that have timed out, and repeats requests that got no answer. Call it at each tick of the Raft
  * timers. */

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Receives a copy of a slot's data from the leader (sender.c), and replaces this replica's data with it. The phases
- * are:
+/* Receives an install from the leader. The phases are:
  *
  *   begin    The Raft core has accepted the leader's offer of an install. The slot's pending calls are ended, and
  *            entries that wait to be applied are dropped. The next batch writes the install marker; for a full install
@@ -46,8 +45,7 @@ static const char *mode_name(const struct raft_install *install)
 
 enum sink_kind { SINK_BEGIN, SINK_RESUME, SINK_ROWS, SINK_FINISH, SINK_REMOVE };
 
-/* A chunk of a delta is merged with rows that are already stored. This task, on a read thread, loads some of those
- * rows into the cache: they are split into `shares` parts, and it reads part number `share`. */
+/* A task for a read thread: loads share number `share` of the stored rows that a chunk of a delta is merged with. */
 struct chunk_prefetch {
     struct node_background_task task;
     struct list link;   /* in op->prefetches */
@@ -56,8 +54,7 @@ struct chunk_prefetch {
     uint32_t share, shares;
 };
 
-/* A task for the disk thread on a slot's sink. BEGIN, ROWS and so on beside a field mean that the field is used only if
- * `kind` is SINK_BEGIN, SINK_ROWS and so on. */
+/* A task for the disk thread on a slot's sink. A field that is marked with kinds is used only for those. */
 struct sink_op {
     struct disk_task task;
     struct group *group;
@@ -156,9 +153,8 @@ static enum err sink_write_rows(struct sink_op *op)
     return err;
 }
 
-/* Carries out the op on the disk thread. SINK_BEGIN and SINK_REMOVE add their changes to `batch`; for the other kinds
- * it is NULL. op->sink_ptr points to the slot's sink, which is NULL until an install has begun or resumed, and again
- * after it has finished. Without a sink there is nothing to write or finish. */
+/* SINK_BEGIN and SINK_REMOVE add their changes to `batch`; for the other kinds it is NULL. The slot's sink is NULL
+ * until an install has begun or resumed, and again after it has finished. */
 static enum err run_by_kind(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
     switch (op->kind) {
@@ -180,7 +176,7 @@ static enum err run_by_kind(struct node *node, struct sink_op *op, struct store_
 }
 
 /* The disk thread's entry point for an op. Returns an error only if the disk has failed, which stops the node. Other
- * errors stay in op->err, for the event loop. */
+ * errors stay in op->err, for the loop. */
 static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
     struct sink_op *op = CONTAINER_OF(task, struct sink_op, task);
@@ -188,8 +184,7 @@ static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, s
     if (op->err == ERR_DISK_FAILED)
         return why_set(why, op->err, "%s", op->why.text);
 
-    /* Report the progress to the event loop. The cursor points into the sink, which the loop must not use, so copy
-     * it. */
+    /* Report the progress to the loop. The cursor points into the sink, which the loop must not use, so copy it. */
     if (*op->sink_ptr != NULL && op->err == OK) {
         msg_sink_info(*op->sink_ptr, &op->info);
         buf_clear(&op->cursor);
@@ -202,7 +197,6 @@ static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, s
 
 static void sink_op_done(struct disk_task *task);
 
-/* Called instead of sink_op_done if the op is dropped or the node stops. Frees the op, and ignores its result. */
 static void sink_op_discard(struct disk_task *task)
 {
     sink_op_free(CONTAINER_OF(task, struct sink_op, task));
@@ -223,8 +217,6 @@ static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
         .sink_ptr = &catchup_of(group)->sink};
     list_init(&op->prefetches);
 
-    /* SINK_BEGIN and SINK_REMOVE add their changes to the write batch that all slots share, so they run in the part
-     * that writes it (NODE_DISK_WRITE). The other kinds do not need that batch. */
     bool uses_write_batch = kind == SINK_BEGIN || kind == SINK_REMOVE;
     disk_add_task(group->node, uses_write_batch ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
     catchup_of(group)->receiver.pending_ops++;
@@ -241,7 +233,6 @@ static uint32_t choose_credits(struct group *group)
     return catchup->extra_credits_holder == group ? NODE_CATCHUP_CREDITS : 1;
 }
 
-/* Called when the slot stops fetching. Lets another slot become the one that gets several credits (choose_credits). */
 static void release_extra_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
@@ -311,7 +302,6 @@ static void receiver_fail(struct group *group, const char *what, const char *det
 
 /* ---- the start of an install ----------------------------------------------------------------- */
 
-/* Ends the requests that wait for this replica: reads are redirected, and writes get an unknown outcome. */
 static void end_calls(struct group *group)
 {
     struct node *node = group->node;
@@ -426,8 +416,8 @@ static void receiver_try_finish(struct group *group)
     op->end = receiver->end;
 }
 
-/* Loads one share of the stored rows that a delta chunk needs into the cache (prefetch_for_delta). Thread:
- * background */
+/* Loads one share of the stored rows that a delta chunk needs into the cache (prefetch_for_delta).
+ * Thread: background */
 static void prefetch_run(struct node_background_task *task)
 {
     const struct chunk_prefetch *prefetch = CONTAINER_OF(task, struct chunk_prefetch, task);
@@ -436,12 +426,11 @@ static void prefetch_run(struct node_background_task *task)
         msg_sink_read_ahead(task->node->msg, &chunk.rows, prefetch->share, prefetch->shares);
 }
 
-/* Called on the event loop when one task of prefetch_for_delta has ended, or is dropped. Frees the task. */
+/* Called when a task of prefetch_for_delta has ended, or is dropped. */
 static void prefetch_done(struct node_background_task *task)
 {
     struct chunk_prefetch *prefetch = CONTAINER_OF(task, struct chunk_prefetch, task);
 
-    /* The op is held back from the disk thread until the last of its tasks has ended. */
     list_remove(&prefetch->link);
     if (prefetch->op != NULL)
         prefetch->op->task.is_held = !list_is_empty(&prefetch->op->prefetches);
@@ -514,14 +503,12 @@ static void receive_end_chunk(struct group *group, const struct chunk *chunk, no
     receiver_try_finish(group);
 }
 
-/* Whether an install is running, its marker is stored, and it has not been stopped or abandoned. */
 static bool is_receiving(const struct group *group)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
     return group->state == REPLICA_INSTALLING && receiver->is_marker_durable && !receiver->has_stopped_fetching;
 }
 
-/* Whether the chunk belongs to the install that the Raft core has accepted. */
 static bool is_expected(struct group *group, const struct chunk *chunk, node_id from)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
@@ -569,8 +556,7 @@ static void handle_begin_result(struct group *group, struct sink_op *op)
         return;
     }
 
-    /* The op reports which chunk the sink needs next: the first one for a new install, or the one at the stored cursor
-     * for a resumed install. The receiver takes ownership of op->cursor. */
+    /* The receiver takes ownership of op->cursor. */
     receiver->is_marker_durable = receiver->has_marker = true;
     receiver->next_to_write = receiver->next_to_receive = op->info.next_number;
     receiver->cursor = op->cursor;
@@ -633,9 +619,8 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
         send_fetch(group);
 }
 
-/* Runs after the last chunk, when the disk thread has checked the received rows against the sender's counts and digest.
- * If they match, keeps the final batch, which is not written yet, and tells the Raft core. The core then ends the
- * install, and receiver_queue_final_batch hands that batch to the disk thread. */
+/* If the rows are verified, keeps the final batch, which is not written yet, and tells the Raft core. The core then
+ * ends the install, and receiver_queue_final_batch hands that batch to the disk thread. */
 static void handle_finish_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -657,7 +642,6 @@ static void handle_finish_result(struct group *group, struct sink_op *op)
     group_mark_dirty(group);
 }
 
-/* Passes the result of an op to the handler for its kind, and counts the op as ended. */
 static void handle_op_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -689,7 +673,6 @@ static void handle_op_result(struct group *group, struct sink_op *op)
     }
 }
 
-/* Called on the event loop when the disk thread has run an op. Handles the result, and frees the op. */
 static void sink_op_done(struct disk_task *task)
 {
     struct sink_op *op = CONTAINER_OF(task, struct sink_op, task);
@@ -748,7 +731,6 @@ static void receiver_reset_log(struct group *group, struct store_batch *batch)
         store_reset_log(batch, group->slot, target.index, target.term);
     receiver_put_configs(group, batch, keeps_log);
 
-    /* Do the same to the log tail. */
     if (keeps_log) {
         tail_evict(&group->tail, target.index);
     } else {
@@ -820,8 +802,8 @@ void receiver_on_durable(struct group *group, struct raft_pos target)
     STAT_ADD(node, recoveries_total, 1);
     STAT_ADD(node, full_syncs_total, is_full);
 
-    /* is_diverged keeps an alarm active while the replica has wrong rows. A full install has replaced all rows and
-     * ended any quarantine, so the alarm ends here. After a delta, a quarantine and its alarm continue. */
+    /* A full install has replaced all rows and ended any quarantine, so the alarm ends here. After a delta, a
+     * quarantine and its alarm continue. */
     atomic_store(&group->is_diverged, group_is_quarantined(group));
 
     log_info("node", "catch-up done: this replica equals the leader",

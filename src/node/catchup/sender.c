@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends installs. A session sends one slot to one peer. A session sends one slot to one peer.
+/* Sends installs.
  *
- * A session takes one snapshot of the store, at the applied index T, its target. It sends a delta if the delete log
- * reaches back to the peer's applied index and the delta is less than half the size of the full state. Otherwise it
- * sends the full state. The log after T is kept, so that the peer can continue from there.
+ * A session takes one snapshot of the store, at the applied index T, its target. The log after T is kept, so that the
+ * peer can continue from there.
  *
  * The peer pulls the data: each FETCH names the next chunk that it wants, the cursor where that chunk begins, and
  * how many chunks may be in flight. A repeated FETCH means that the chunk was lost, so the session rewinds to that
@@ -101,7 +100,7 @@ static enum node_catchup_mode session_mode(const struct session *session)
 static void session_free(struct session *session)
 {
     assert(!session->is_task_running);
-    session->group->node->catchup->was_session_freed = true; /* sender_run can now start a waiting install */
+    session->group->node->catchup->was_session_freed = true;
     list_remove(&session->link);
     msg_install_sender_close(session->reader);
     buf_done(&session->cursor);
@@ -207,7 +206,6 @@ static void session_succeed(struct session *session)
     session_close(session);
 }
 
-/* Ends all sessions of the slot as failed. */
 static void end_sessions(struct group *group, enum err err, const char *text)
 {
     struct node *node = group->node;
@@ -272,12 +270,10 @@ static struct session *session_find(struct node *node, slot_id slot, node_id pee
     return NULL;
 }
 
-/* Called instead of the task's `done` function if the node stops first. */
 static void session_task_dropped(struct node_background_task *task)
 {
     struct session *session = CONTAINER_OF(task, struct session, task);
 
-    /* Only mark the task as ended. sender_free then frees the session. */
     session->is_task_running = false;
 }
 
@@ -288,7 +284,7 @@ static void choose_install_kind(struct session *session)
     const struct msg_install_sender_estimate *estimate = &session->estimate;
     session->install.kind = RAFT_FULL;
     if (session->is_full_ordered)
-        return; /* take_snapshot_done sets the reason */
+        return;
 
     /* A delta needs the records of all deletes that the peer has missed, and must save at least half of the bytes. */
     if (!estimate->delta_possible) {
@@ -321,7 +317,7 @@ static void take_snapshot_run(struct node_background_task *task)
 
     choose_install_kind(session);
     bool is_delta = session->install.kind == RAFT_DELTA;
-    session->install.base = is_delta ? session->peer_applied_index : 0; /* a delta has the changes after it */
+    session->install.base = is_delta ? session->peer_applied_index : 0;
     session->err = msg_install_sender_start(session->reader, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
                                             session->install.base, &session->why);
 }
@@ -406,8 +402,8 @@ static void session_report_if_corrupt(struct session *session)
     }
 }
 
-/* Called when take_snapshot_run has ended. Offers the install to the peer. Closes the session instead if the snapshot
- * has failed, or if the session has ended or this node has lost its leadership meanwhile. */
+/* Offers the install to the peer. Closes the session instead if the snapshot has failed, or if the session has ended or
+ * this node has lost its leadership meanwhile. */
 static void take_snapshot_done(struct node_background_task *task)
 {
     struct session *session = CONTAINER_OF(task, struct session, task);
@@ -433,7 +429,6 @@ static void take_snapshot_done(struct node_background_task *task)
         return;
     }
 
-    /* on_offer keeps the peer out of the current comparison of digests, because its rows are about to be replaced. */
     session->state = SESSION_OFFERED;
     node->catchup->on_offer(group, session->peer);
     session->heard_ms = node->now_ms; /* starts the timeout for the first FETCH */
@@ -479,8 +474,6 @@ static bool peer_is_silent(struct group *group, node_id peer)
         if (group->node->peers[i].member.id == peer && group->node->peers[i].is_link_broken)
             return true;
 
-    /* The peer also counts as down if it has left the slot (NULL), if the core considers it inactive, or if it has sent
-     * no Raft packet for too long. */
     if (progress == NULL || !progress->active)
         return true;
     uint64_t silent_ms = progress->silent_ticks * (uint64_t)group->node->options.tick_ms;
@@ -539,8 +532,7 @@ void sender_start_or_queue(struct group *group, const struct raft_need *need)
         return;
     }
 
-    /* Open a session; its zeroed state is SESSION_OPENING. A background task takes the snapshot, and take_snapshot_done
-     * then offers the install. */
+    /* The zeroed state is SESSION_OPENING. */
     struct session *session = alloc_zero(sizeof(*session));
     session->group = group;
     session->peer = need->peer;
@@ -600,8 +592,8 @@ static void read_chunk_run(struct node_background_task *task)
 
 static void start_next_chunk(struct session *session);
 
-/* Called when read_chunk_run has ended. Sends the chunk that it has read, and then starts to read the next one, or
- * sends END after the last. A read error fails the session, and a disk failure stops the node. */
+/* Sends the chunk that it has read, and then starts to read the next one, or sends END after the last. A read error
+ * fails the session, and a disk failure stops the node. */
 static void read_chunk_done(struct node_background_task *task)
 {
     struct session *session = CONTAINER_OF(task, struct session, task);
@@ -609,7 +601,6 @@ static void read_chunk_done(struct node_background_task *task)
     assert(session->is_task_running);
     session->is_task_running = false;
 
-    /* The session was closed while the task ran, and could not be freed then. */
     if (session->state == SESSION_ENDED) {
         session_free(session);
         return;
@@ -648,18 +639,16 @@ static void read_chunk_done(struct node_background_task *task)
     if (session->has_read_all)
         send_end(session);
     group_mark_stats_stale(session->group);
-    start_next_chunk(session); /* does nothing after the last chunk */
+    start_next_chunk(session);
 }
 
-/* Starts the task that reads the next chunk for the peer. Does nothing while a task is running, if no chunk is left, or
- * if the peer or the rate limit allows no further chunk now. */
+/* Starts the task that reads the next chunk, if one is left, and the peer and the rate limit allow it. */
 static void start_next_chunk(struct session *session)
 {
     struct node *node = session->group->node;
     if (session->is_task_running || session->state != SESSION_STREAMING)
         return;
 
-    /* The peer has asked to continue at another chunk, for example at one that was lost. */
     if (session->must_seek) {
         session->must_seek = false;
         session->has_read_all = false;
@@ -705,7 +694,6 @@ static void session_handle_fetch(struct session *session, const struct chunk_fet
     session->has_received_fetch = true;
     session->has_lost_link = false;
 
-    /* The chunk is not lost: a slow link is still sending it. */
     if (is_in_transit)
         return;
 
@@ -736,7 +724,6 @@ static void session_handle_fetch(struct session *session, const struct chunk_fet
     start_next_chunk(session);
 }
 
-/* Whether the chunk, a FETCH from the peer, belongs to this session, and the session has not ended. */
 static bool session_accepts(const struct session *session, const struct chunk *chunk)
 {
     bool is_same = session->install.session == chunk->session && session->term == chunk->term;
@@ -825,7 +812,6 @@ raft_index sender_pinned_index(const struct group *group)
         pin = MIN(needed_after, pin);
     }
 
-    /* The log is also kept for a while after a session has succeeded, because the peer needs those entries next. */
     const struct slot_catchup *catchup = catchup_of(group);
     bool is_kept = catchup->kept_after_index != 0 && node->now_ms < catchup->kept_until_ms;
     if (is_kept)

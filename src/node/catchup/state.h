@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private state and functions of src/node/catchup. catchup.h has the overview. Thread: loop, unless a comment says
- * otherwise. */
+/* Private state and functions of src/node/catchup. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CATCHUP_STATE_H
 #define NODE_CATCHUP_STATE_H
 

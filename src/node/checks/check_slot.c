@@ -1,15 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks one slot: verifies that all replicas hold the same rows, by reading the rows back from disk.
+/* Carries out the check of one slot (../README.md, "How a check works").
  *
- *   1. The leader proposes a CHECK command and asks every member for its digest at that log index.
- *   2. When a replica has applied the command, it takes a snapshot. So all snapshots are of the same state.
- *   3. A background thread reads all rows of the snapshot, without the cache and at rate_of_checks, and
- *      computes their digest. If it differs from the stored digest, which is updated with each entry, the rows
- *      of this replica are damaged. The replica then reports the damage and the stored digest, which says what the
- *      rows should be.
- *   4. The leader compares. A digest is right if a majority of the voters report it and the rows of at least
- *      one of them match it. Every other replica is quarantined and gets a full install (digest.c). Learners do
- *      not count: they could not serve in place of the voters that would be quarantined.
+ * A replica computes the digest of its snapshot's rows. If that differs from the stored digest, its rows are damaged.
+ * It then reports the damage and the stored digest, which says what the rows should be, and so helps the leader to find
+ * a majority.
  *
  * A member that could not answer is unchecked, with the reason. A slot with an unchecked member is not ok. */
 #include <stdio.h>
@@ -50,7 +44,6 @@ struct replica_check {
     struct hash128 digest;   /* computed from the rows */
 };
 
-/* Returns the slot's replica_check, and creates it at the first call. */
 static struct replica_check *check_of(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
@@ -91,8 +84,6 @@ static bool limit_rate(uint64_t bytes, void *arg)
     return !atomic_load(&check->must_end);
 }
 
-/* The background task of a check: reads all rows of the snapshot, and computes their digest. Leaves the result in
- * check->found and check->err. */
 static void read_rows_run(struct node_background_task *task)
 {
     struct replica_check *check = CONTAINER_OF(task, struct replica_check, task);
@@ -116,7 +107,6 @@ static void read_rows_run(struct node_background_task *task)
                                      &check->why);
 }
 
-/* Called instead of read_rows_done if the node stops first. Marks the task as ended, so that the check can be freed. */
 static void read_rows_dropped(struct node_background_task *task)
 {
     struct replica_check *check = CONTAINER_OF(task, struct replica_check, task);
@@ -130,8 +120,6 @@ static void read_rows_dropped(struct node_background_task *task)
 static void answer_call(struct node *node, struct node_call *call, raft_index index, enum node_checked checked,
                         struct hash128 digest, const char *reason)
 {
-    /* All administrative calls return their result in a struct node_admin_item. For a check, its field `applied` holds
-     * the log index, and skipped_reason holds the reason. */
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
     struct node_admin_item *item = &call->admin->items[0];
@@ -147,7 +135,6 @@ static void answer_unchecked(struct node *node, struct node_call *call, const ch
     answer_call(node, call, /* index */ 0, NODE_UNCHECKED, (struct hash128){0}, reason);
 }
 
-/* Whether a call waits for the digest at the log position of the snapshot. */
 static bool has_call_for_snapshot(const struct replica_check *check)
 {
     for (struct list *item = check->waiting_calls.next; item != &check->waiting_calls; item = item->next)
@@ -168,8 +155,8 @@ static const char *find_fault(const struct replica_check *check)
     return NULL;
 }
 
-/* Called on the event loop when read_rows_run has ended. Records its result, raises an alarm if rows are damaged, and
- * answers the calls that wait for the result. After a disk failure it only stops the node, which ends the calls. */
+/* Records its result, raises an alarm if rows are damaged, and answers the calls that wait for the result. After a disk
+ * failure it only stops the node, which ends the calls. */
 static void read_rows_done(struct node_background_task *task)
 {
     struct replica_check *check = CONTAINER_OF(task, struct replica_check, task);
@@ -201,8 +188,7 @@ static void read_rows_done(struct node_background_task *task)
                   check->snapshot_index, LOG_QUOTED(fault));
     }
 
-    /* Answer the calls that ask about this snapshot. A damaged replica reports its stored digest instead of the
-     * computed one. The stored digest still says what the rows should be, so it helps the leader to find a majority. */
+    /* Answer the calls that ask about this snapshot. */
     LIST_EACH (item, &check->waiting_calls) {
         struct node_call *call = CALL_OF(item);
         if (call->check.index != check->snapshot_index)
@@ -258,8 +244,7 @@ static const char *why_unchecked(struct group *group)
     return status.amnesia ? "amnesia" : NULL;
 }
 
-/* Handles the leader's request for this replica's digest. The rows are read once both this request and the snapshot
- * (check_adopt_snapshot) are there; either can come first. The call waits in check->waiting_calls until read_rows_done
+/* Handles the leader's request for this replica's digest. The call waits in check->waiting_calls until read_rows_done
  * answers it. */
 static void handle_digest_request(struct group *group, struct node_call *call)
 {
@@ -291,11 +276,9 @@ void check_slot_each_second(struct group *group)
 
     struct node *node = group->node;
 
-    /* Stop reading if no call waits for the result any more. */
     if (check->is_reading && !has_call_for_snapshot(check))
         atomic_store(&check->must_end, true);
 
-    /* Close a snapshot for which no call has come in time. */
     bool is_unused = !check->is_reading && check->snapshot != NULL;
     if (is_unused && node->now_ms - check->snapshot_ms > NODE_CHECK_WAIT_MS)
         drop_snapshot(check);
@@ -444,8 +427,7 @@ static bool judge_answers(const struct group *group, struct node_admin *answers,
     return has_right_digest;
 }
 
-/* Called on the leader when every member has answered or failed. Compares the answers, quarantines the wrong
- * replicas, and answers the call with the result of each member. */
+/* Compares the answers, quarantines the wrong replicas, and answers the call with the result of each member. */
 static void on_all_answered(struct group *group, struct node_call *call, struct node_admin *answers)
 {
     struct node *node = group->node;
@@ -476,7 +458,6 @@ void check_slot(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* The leader sends a copy of the call, with is_part set, to each member, itself included. */
     if (call->priv.is_part) {
         handle_digest_request(group, call);
         return;
@@ -485,8 +466,7 @@ void check_slot(struct group *group, struct node_call *call)
     if (route_to_leader(group, call))
         return;
 
-    /* Propose the CHECK command. Each member takes a snapshot when it applies the command. The command's id is only a
-     * serial number: a check is identified by its log position. */
+    /* The command's id is only a serial number: a check is identified by its log position. */
     struct command command = {.kind = COMMAND_CHECK, .check = {.id = ++node->checks->proposed_count}};
     struct raft_pos pos;
     enum err err = route_propose_own(group, &command, &pos);
@@ -495,7 +475,6 @@ void check_slot(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Ask all members for their digest at that position. on_all_answered compares the digests and ends the call. */
     call->check.index = pos.index;
     call->check.term = pos.term;
     fan_out(group, call, on_all_answered);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state of the checks, runs their periodic work, and reports overdue repairs. checks.h has the overview. */
+/* Creates the state of the checks, runs their periodic work, and reports overdue repairs. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -38,9 +38,7 @@ void checks_on_rows_replaced(struct group *group)
     struct slot_checks *checks = checks_of(group);
     checks->damage_check_ms = 0; /* the next damaged row may start a check at once */
 
-    /* A quarantined replica reports its quarantine to the leader, and gets a copy of the rows. But a copy does not
-     * repair a damaged SST file of RocksDB. A node with such a file would be quarantined again, and get one copy after
-     * another. So it does not report its next quarantine for a while. */
+    /* A damaged SST file would cause one install after another (receive_question in digest.c). */
     if (group->node->has_damaged_table)
         checks->hide_quarantine_until_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
 
@@ -83,7 +81,6 @@ void checks_get_overdue(const struct node *node, struct node_metrics *ret)
         const struct group *group = &node->groups[i];
         struct slot_checks *checks = checks_of(group);
 
-        /* Record since when the replica has needed a repair, and report that time. */
         owed_set(&checks->repair, node->now_ms, needs_repair(group) ? repair_blocked_by(group) : NULL);
         overdue_offer_owed(ret, NODE_WORK_REPAIR, (int32_t)i, &checks->repair, node->now_ms);
     }

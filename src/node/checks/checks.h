@@ -1,12 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Verifies that all replicas of a slot hold the same rows, and that the rows are intact. There are three mechanisms:
+/* Verifies that all replicas of a slot hold the same rows, and that the rows are intact.
  *
- *   digest.c      compares the replicas' digests every second, without reading rows
- *   check_slot.c  a check reads all rows back from disk on every replica; jobs/check_job.c runs it over many slots
- *   damage.c      reacts to a row that failed its checksum when it was read
- *
- * A replica that is found to be wrong is quarantined: it serves nothing until a full install has replaced its
- * rows. Thread: loop, unless a comment says otherwise. */
+ * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CHECKS_H
 #define NODE_CHECKS_H
 
@@ -20,7 +15,6 @@ struct store_snapshot;
 
 struct checks *checks_new(uint32_t slots);
 void checks_free(struct node *node); /* no node_call or background task may be pending */
-/* Runs the work that is due once a second. */
 void checks_each_second(struct node *node);
 /* Adds to the metrics in *ret how long replicas have waited for a repair. */
 void checks_get_overdue(const struct node *node, struct node_metrics *ret);
@@ -51,7 +45,7 @@ void check_slot(struct group *group, struct node_call *call);
 void check_adopt_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot);
 
 /* ---- damaged rows ---------------------------------------------------------------------------- */
-/* Starts a check of the slots in which a read has found a damaged row. Call it in each turn of the event loop. */
+/* Starts a check of the slots in which a read has found a damaged row. Call it in each turn of the loop. */
 void damage_run(struct node *node);
 /* Stops the replica because a committed entry needs a damaged row; text names the row. The replica applies nothing
  * more until an install has replaced its rows. */

@@ -33,8 +33,7 @@ static bool was_checked_recently(const struct group *group)
     return checks->damage_check_ms != 0 && group->node->now_ms - checks->damage_check_ms < checks->recheck_delay_ms;
 }
 
-/* If this node leads the slot, tries to make another node the leader. A leader repairs other replicas by copying its
- * rows, and cannot do that with a damaged one. Returns true while a transfer is in progress. */
+/* If this node leads the slot, tries to make another node the leader. Returns true while a transfer is in progress. */
 static bool transfer_leadership(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
@@ -52,7 +51,7 @@ static bool transfer_leadership(struct group *group)
         return false;
 
     checks->next_transfer_ms = group->node->now_ms + NODE_RECHECK_MS;
-    node_id to = route_choose_successor(group); /* the best next leader; 0: none */
+    node_id to = route_choose_successor(group);
     if (to == 0 || raft_transfer(group->raft, to) != OK)
         return false;
     group_mark_dirty(group);
@@ -88,8 +87,7 @@ static bool can_check_help(const struct group *group)
     return !group_is_alone(group) && !group->node->has_damaged_table;
 }
 
-/* A reader that meets a damaged row reports it by setting group->is_damaged. This function, called once a second,
- * reacts by starting a check of the slot. It drops the report if a check cannot help or ran recently. */
+/* Starts a check of the slot if group->is_damaged is set. Drops the report if a check cannot help or ran recently. */
 static void check_if_damaged(struct group *group)
 {
     struct node *node = group->node;
@@ -100,8 +98,8 @@ static void check_if_damaged(struct group *group)
     if (can_check_help(group) && !was_checked_recently(group)) {
         char job_id[NODE_JOB_ID_BYTES];
 
-        /* With a damaged row, this replica cannot repair others, so it first gives up leading. During the transfer,
-         * or if the check cannot start, leave is_damaged set: the call in the next second then tries again. */
+        /* During the transfer, or if the check cannot start, leave is_damaged set: the call in the next second then
+         * tries again. */
         bool is_transferring = transfer_leadership(group);
         if (is_transferring)
             return;
@@ -110,7 +108,6 @@ static void check_if_damaged(struct group *group)
         note_check_started(group, job_id);
     }
 
-    /* The report is handled. The next read of the damaged row sets is_damaged again. */
     atomic_store(&group->is_damaged, false);
     checks->next_transfer_ms = 0; /* after the next report, a transfer may be tried at once */
 }
@@ -131,7 +128,6 @@ static void watch_sst_files(struct node *node)
     }
 }
 
-/* Reacts to the damage that any thread has reported, in an SST file or in a row of a slot. */
 static void scan_for_damage(struct node *node)
 {
     watch_sst_files(node);
@@ -209,13 +205,11 @@ void damage_stops_apply(struct group *group, const char *text)
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
     receiver_drop_applies_and_calls(group);
 
-    /* If another voter can lead the slot, quarantine this replica. The leader then sends it a full install. */
     if (!group_is_only_voter(group)) {
         digest_quarantine_damaged(group, text);
         return;
     }
 
-    /* This replica is the only voter, so nobody can repair it. Tell the operator. */
     alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u is halted: %s", group->slot, text);
     log_error("node", "a committed entry needs a damaged row, and no other node has it: the slot is halted",
               "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied, LOG_QUOTED(text));

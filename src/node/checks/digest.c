@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Detects replicas whose data differs from that of the others, and has them repaired. Each log entry that is applied
- * updates a replica's digest, so two replicas that are equal at one log index have the same digest there. Only digests
- * of the same index can be compared.
+/* Detects replicas whose data differs from that of the others, and has them repaired. Only digests of the same index
+ * can be compared.
  *
  * Once a second the leader sends its newest state (index and digest) to the others, as a *question*. This begins a
  * *round*. Under load, replicas apply entries in different batches, and rarely stop at the same index. So each replica
@@ -10,10 +9,9 @@
  * there, and answers then. If it is past the index and has no record of it, it answers "unknown".
  *
  * The digest that a majority of the voters has is right. Every member with a different digest gets the leader's
- * *verdict* that it is wrong, and a full install. Such a member is quarantined: it refuses requests until the install
- * is done. A leader that is itself in the minority quarantines itself and steps down, and the next leader orders the
- * install. Learners do not count for the majority, because they could not replace a quarantined leader. While no digest
- * has a majority, the slot is undecided, and refuses appends.
+ * *verdict* that it is wrong, and a full install. A leader that is itself in the minority quarantines itself and steps
+ * down, and the next leader orders the install. Learners do not count for the majority, because they could not replace
+ * a quarantined leader. While no digest has a majority, the slot is undecided, and refuses appends.
  *
  * A member that does not answer is unchecked, not ok. */
 #include <string.h>
@@ -67,7 +65,6 @@ struct comparison {
     bool has_quarantined_self; /* the leader found itself in the minority in this round */
 };
 
-/* Returns the slot's comparison, and creates it at the first call. */
 static struct comparison *comparison_of(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
@@ -76,7 +73,6 @@ static struct comparison *comparison_of(struct group *group)
     return checks->comparison;
 }
 
-/* Adds a state to the ring. If the ring is full, it replaces the oldest state. */
 static void ring_add(struct digest_ring *ring, const struct row_applied *state)
 {
     ring->states[ring->next_at] = *state;
@@ -85,7 +81,6 @@ static void ring_add(struct digest_ring *ring, const struct row_applied *state)
         ring->count++;
 }
 
-/* Returns the state that was added last, or NULL if the ring is empty. */
 static const struct row_applied *ring_newest(const struct digest_ring *ring)
 {
     if (ring->count == 0)
@@ -248,12 +243,12 @@ static void reset_records(struct group *group, const struct raft_status *status)
 
         record->is_voter = raft_is_voter(group->raft, record->peer);
         record->has_answered = record->is_repair_ordered = record->is_being_replaced = false;
-        count_catchup_by_log(group, record, &status->peers[i], status->last.index); /* for the metrics */
+        count_catchup_by_log(group, record, &status->peers[i], status->last.index);
 
         /* The last result expires if the member is down, receives an install, or has not answered for several
          * rounds. */
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
-        record->silent_rounds++; /* an answer in this round resets it to 0 */
+        record->silent_rounds++;
         if (record->silent_rounds > NODE_DIGEST_ROUNDS || is_away)
             record->last_result = NODE_UNCHECKED;
     }
@@ -294,9 +289,8 @@ static bool find_majority(const struct comparison *comparison, struct hash128 *r
     return false;
 }
 
-/* Called by the leader at the end of a round. If the replicas are split (their digests differ) and no digest has a
- * majority, nobody knows whose rows are right. The slot then becomes undecided: it refuses appends until a later round
- * finds a majority. */
+/* Called by the leader at the end of a round. If the digests differ and none has a majority, nobody knows whose rows
+ * are right, so the slot is undecided until a later round finds a majority. */
 static void mark_undecided_if_split(struct group *group)
 {
     assert(group->role == RAFT_LEADER);
@@ -413,7 +407,6 @@ static void quarantine_local_replica(struct group *group)
     store_put_slot_value(disk_write_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
     disk_want_sync(group->node);
 
-    /* Tell the Raft core, which gives up any leadership, and stop the reads. */
     atomic_store(&group->is_diverged, true);
     raft_quarantine(group->raft, true);
     if (group->state == REPLICA_NORMAL)
@@ -510,8 +503,7 @@ static struct hash128 inverse_of(struct hash128 digest)
     return (struct hash128){~digest.low, ~digest.high};
 }
 
-/* If a member's answer says "I am quarantined", orders a full install for the member and returns true. A member says
- * that by sending the leader's digest back with all bits inverted.
+/* If a member's answer says that it is quarantined (inverse_of), orders a full install for it and returns true.
  *
  * The member is known to be wrong, so no majority has to confirm that. Waiting for a majority could block the repair
  * for ever, if other members have left since the quarantine began. */
@@ -532,7 +524,6 @@ static bool repair_if_quarantined(struct group *group, struct member_record *rec
     return true;
 }
 
-/* Records a follower's answer to the question of the current round, and judges the round again. */
 static void receive_answer(struct group *group, node_id from, const struct wire_digest *received)
 {
     struct node *node = group->node;
@@ -595,7 +586,6 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
     quarantine_local_replica(group);
 }
 
-/* Answers the leader's question about this replica's digest at a log index. */
 static void receive_question(struct group *group, node_id from, const struct wire_digest *question)
 {
     struct comparison *comparison = comparison_of(group);
@@ -613,9 +603,8 @@ static void receive_question(struct group *group, node_id from, const struct wir
     }
 
     if (atomic_load(&group->is_diverged)) {
-        /* Tell the leader that this replica is quarantined. The agreed sign is the leader's digest with all bits
-         * inverted. The replica's own digest could look right: it is computed as rows are written, so it does not show
-         * later damage on the disk. */
+        /* Report the quarantine (inverse_of). The replica's own digest could look right: it is computed as rows are
+         * written, so it does not show later damage on the disk. */
         struct row_applied quarantine_sign = {.digest = inverse_of(question->digest)};
         send_answer(group, from, question, &quarantine_sign);
         return;
@@ -641,7 +630,7 @@ static void receive_question(struct group *group, node_id from, const struct wir
         return;
     }
 
-    send_answer(group, from, question, local); /* "unknown" if local is still NULL */
+    send_answer(group, from, question, local);
 }
 
 void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private state and functions of src/node/checks. checks.h has the overview. Thread: loop, unless a comment says
- * otherwise. */
+/* Private state and functions of src/node/checks. Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_CHECKS_STATE_H
 #define NODE_CHECKS_STATE_H
 

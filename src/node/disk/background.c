@@ -41,7 +41,6 @@ bool background_is_idle(const struct node *node)
     return true;
 }
 
-/* Returns the state of a read thread. worker must be at least NODE_BACKGROUND_READ. */
 static struct read_progress *progress_of_worker(const struct node *node, unsigned worker)
 {
     return &node->background->workers[worker - NODE_BACKGROUND_READ];
@@ -52,7 +51,7 @@ void node_watch_read_thread(struct node *node, uint32_t number)
     assert(number < NODE_READ_THREADS_MAX);
     struct watched_thread *thread = &node->background->read_threads[number];
     atomic_fetch_add_explicit(&thread->works_begun, 1, memory_order_relaxed);
-    store_count_reads(&thread->progress.reads); /* from now on, the store counts the reads of this thread there */
+    store_count_reads(&thread->progress.reads);
 }
 
 /* Measures how long a watched thread has been waiting for the disk. The thread calls node_watch_read_thread before each
@@ -94,8 +93,7 @@ struct background_reads background_tick_reads(struct node *node)
         if (task == NULL)
             continue;
 
-        /* The store increments state->reads before and after each read. So if the value has changed since the last
-         * tick, the worker does not hang. */
+        /* If the count has changed since the last tick, the worker does not hang. */
         struct read_progress *state = progress_of_worker(node, worker);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
         if (reads != state->seen_reads)
@@ -111,13 +109,11 @@ struct background_reads background_tick_reads(struct node *node)
     return ret;
 }
 
-/* Returns the queue of a worker. All read threads share one queue. */
 static struct list *queue_of(struct node *node, enum node_background_worker worker)
 {
     return &node->background->waiting[MIN(worker, (enum node_background_worker)NODE_BACKGROUND_READ)];
 }
 
-/* Starts the first queued task on the worker, unless the worker is busy or its queue is empty. */
 static void start_next_task(struct node *node, enum node_background_worker worker)
 {
     struct list *item = list_first(queue_of(node, worker));
@@ -190,8 +186,6 @@ void background_free(struct node *node)
 
 void node_background_run(struct node_background_task *task)
 {
-    /* On a read thread, let the store count this thread's reads, so that background_tick_reads sees the task's
-     * progress. */
     store_count_reads(task->worker >= NODE_BACKGROUND_READ ? &progress_of_worker(task->node, task->worker)->reads
                                                            : NULL);
     task->run(task);

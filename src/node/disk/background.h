@@ -22,7 +22,6 @@ struct node_background_task {
 
 void background_new(struct node *node);
 void background_free(struct node *node); /* calls `forget` for each queued task */
-/* Returns how many of the read threads this node uses. */
 uint32_t background_read_workers(const struct node *node);
 /* Queues the task for its worker, and starts it if the worker is free. The task must stay allocated until task->done is
  * called, or task->forget if the node stops first. */
@@ -37,8 +36,7 @@ struct background_reads {
     uint64_t hung_ms;   /* the longest time since a busy thread last finished a read */
     uint64_t oldest_ms; /* time since the oldest unfinished task was submitted */
 };
-/* Measures how long reads are currently waiting for the disk, so that disk_watch can detect a slow disk. Call it
- * exactly once per tick, because it keeps time by counting its calls. */
+/* Call it exactly once per tick, because it keeps time by counting its calls. */
 struct background_reads background_tick_reads(struct node *node);
 
 #endif

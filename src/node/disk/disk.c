@@ -11,12 +11,7 @@
  *   UPKEEP   Once a second: syncs the promise file, and checks the health and free space of the disk.
  *
  * APPLY does not sync its rows: after a power cut, the entries are applied again. WRITE syncs all rows before it
- * removes entries from a log, and when it has rows of its own.
- *
- * If a part fails, the node stops: a failed write is never retried (rule R18 in src/raft/README.md).
- *
- * There are two batches: the loop fills one (`filling`, the next batch) while the disk thread runs the other
- * (`in_flight`). */
+ * removes entries from a log, and when it has rows of its own. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -99,7 +94,6 @@ void disk_installed_clear(struct node_disk_batch *batch)
     batch->installed_count = 0;
 }
 
-/* Drops the tasks in the list without running them. Each task's `forget` callback returns it to its owner. */
 static void forget_tasks(struct list *tasks)
 {
     for (struct list *item = list_first(tasks); item != NULL; item = list_first(tasks)) {
@@ -180,7 +174,6 @@ static void add_entry(struct disk_apply *apply, struct disk_run *run, struct dis
         alloc_grow(apply->entries, apply->entries_count, &apply->entries_capacity, sizeof(struct disk_entry));
     apply->entries[apply->entries_count++] = entry;
 
-    /* Keep track of the cost: whether the log must be read from disk, and how much memory the entries take. */
     if (entry.kind == DISK_ENTRY_NOT_LOADED)
         apply->reads_log = true;
     else
@@ -248,7 +241,7 @@ void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task
     assert(task->run != NULL && task->done != NULL && task->forget != NULL);
     list_init(&task->link);
     if (part == NODE_DISK_WRITE) {
-        (void)schedule_write(node); /* so that the batch gets a part WRITE */
+        (void)schedule_write(node);
         list_append(&node->disk->filling->write_tasks, &task->link);
     } else {
         list_append(&node->disk->filling->install_tasks, &task->link);
@@ -369,7 +362,7 @@ static void copy_runs(struct disk_apply *from, struct disk_apply *to, slot_id sl
         run->wants_digest = old->wants_digest;
         for (uint32_t i = first; i < first + count; i++) {
             add_entry(to, run, from->entries[i]);
-            from->entries[i].payload = NULL; /* `to` has taken over the reference */
+            from->entries[i].payload = NULL;
         }
     }
 }
@@ -382,12 +375,10 @@ void disk_park(struct group *group, struct disk_apply *from)
     /* Keep the log order: first what the finished batch has left, then what is already in the next batch. */
     copy_runs(from, parked, group->slot, /* only_unapplied */ true);
     copy_runs(&group->node->disk->filling->apply, parked, group->slot, /* only_unapplied */ false);
-    drop_runs(group); /* removes the originals from the next batch */
+    drop_runs(group);
     assert(parked->entries[0].index == group->applied + 1);
 
-    /* Usually the first entry is parked because it needs rows that are not in the cache. Other threads then read the
-     * rows, but the cache may evict them again before each retry. So count the attempts: after NODE_PARKINGS_MAX, the
-     * disk thread reads the rows itself.
+    /* Count the attempts, because the cache may evict the rows again before each retry (NODE_PARKINGS_MAX).
      *
      * DISK_ENTRY_NOT_LOADED means that the batch ran out of time before it had even read the entry from the Raft log.
      * That does not count as an attempt. */
@@ -417,7 +408,7 @@ bool disk_uses_state_machine(const struct node *node)
 static bool disk_write_is_due(const struct node *node)
 {
     const struct disk_write *write = &node->disk->filling->write;
-    if (write->since_ms == 0) /* there is nothing to write */
+    if (write->since_ms == 0)
         return false;
     if (write->wants_sync || node->now_ms - write->since_ms >= NODE_LAZY_SYNC_MS)
         return true;
@@ -506,7 +497,6 @@ void disk_hand_over(struct node *node)
 
     disk->upkeep_due = false;
 
-    /* Begin with the first part that the batch has. */
     batch->part_to_run = batch->part_to_report = disk_part_from(batch, NODE_DISK_INSTALL);
 
     disk->filling = next_batch;
@@ -537,8 +527,6 @@ static enum raft_may_lead may_lead_now(const struct node *node)
     return node->disk->is_outrun || node->has_damaged_table ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
 }
 
-/* Tells the group's Raft core whether this node may lead and how much disk space is free, and remembers what was
- * told. */
 static void report_to_core(struct group *group, enum raft_may_lead may_lead, uint32_t free_mb)
 {
     raft_may_lead(group->raft, may_lead, free_mb);
@@ -574,7 +562,6 @@ void disk_discount_pause(struct node *node, uint64_t ms)
     node->disk->in_flight_since_ms += MIN(ms, age_ms);
 }
 
-/* Returns whether a replica that is willing to lead has applied the entry at `index`. */
 static bool has_peer_applied(const struct group *group, raft_index index)
 {
     struct raft_status status;
@@ -606,7 +593,7 @@ static void begin_race(struct node *node)
 }
 
 /* Called when this node has lost a race. After NODE_RACES_LOST_MAX losses in close succession, raises the alarm
- * slow_disk and sets is_outrun. disk_watch then tells the Raft cores that other nodes should lead if they can. */
+ * slow_disk and sets is_outrun. */
 static void lose_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -615,13 +602,10 @@ static void lose_race(struct node *node)
     disk->races_lost++;
     disk->last_race_lost_ms = node->now_ms;
 
-    /* Do nothing more if the losses are still few, or if the disk has hung recently (is_slow). In the second case, the
-     * node already avoids leading and has raised the alarm. */
+    /* While is_slow is set, the node already avoids leading and has raised the alarm. */
     if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
 
-    /* Avoid leading until there has been no slow read for NODE_READ_CALM_MS. watch_late_reads then clears both flags
-     * and ends the alarm. */
     disk->is_outrun = disk->has_late_read_alarm = true;
     disk->last_late_read_ms = node->now_ms;
     log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
@@ -629,11 +613,7 @@ static void lose_race(struct node *node)
                 "entries wait much longer for their rows than on other nodes: these lead the slots of this node");
 }
 
-/* Detects that this node reads more slowly than the others. Called at each tick.
- *
- * A fixed time limit cannot tell a slow disk from high load. But all replicas apply the same entries, so a leader can
- * race its followers. It loses if a follower applies a parked entry within quick_ms, and the leader itself takes
- * NODE_RACE_FACTOR times as long. */
+/* Runs the races (../README.md, "Races"). Called at each tick. */
 static void watch_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -659,8 +639,7 @@ static void watch_race(struct node *node)
     /* This node has taken too long, and the race ends. */
     race->index = 0;
     if (disk->is_outrun)
-        /* The node already avoids leading, and has timed the entry only to learn whether its reads are still slow. They
-         * are, so restart the wait of NODE_READ_CALM_MS after which the node may lead again. */
+        /* The node already avoids leading. Its reads are still slow, so restart the wait of NODE_READ_CALM_MS. */
         disk->last_late_read_ms = node->now_ms;
     else if (race->has_quick_peer)
         lose_race(node);
@@ -670,11 +649,9 @@ static void watch_race(struct node *node)
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 
-/* Raises the alarm slow_disk when some work has waited too long for a disk read. oldest_ms is the longest current
- * wait. The node keeps leading its slots, because the other nodes may be just as slow.
+/* Raises the alarm slow_disk when some work has waited too long for a disk read. oldest_ms is the longest current wait.
  *
- * After NODE_READ_CALM_MS without late reads, ends the alarm. Also clears is_outrun, so that a node which has avoided
- * leading because it read more slowly than the others may lead again. */
+ * After NODE_READ_CALM_MS without late reads, ends the alarm and clears is_outrun. */
 static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;
@@ -760,11 +737,8 @@ void disk_watch(struct node *node)
     node->disk->is_read_hanging = reads.hung_ms > NODE_READ_HUNG_MS;
     node->disk->is_hanging = write_hangs || node->disk->is_read_hanging;
 
-    /* A hang raises the alarm, which ends only after some time without hangs. */
     update_is_slow(node, write_hangs, write_hangs ? batch_age_ms : reads.hung_ms);
 
-    /* Reads can be too slow even if none hangs. Check whether other nodes read much faster, and whether a request has
-     * waited too long. */
     watch_race(node);
     watch_late_reads(node, reads.oldest_ms);
 

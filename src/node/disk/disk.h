@@ -149,7 +149,6 @@ struct disk {
     uint64_t last_race_lost_ms, race_resume_ms; /* when the last race was lost; no race begins before race_resume_ms */
 };
 
-/* Creates node->disk, with two empty batches. */
 void disk_new(struct node *node);
 /* Drops all unfinished tasks, and calls their `forget` callbacks. Call it before the owners of the tasks are freed, and
  * disk_free after that. No batch may be running. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes rate limits from the size of the store, and makes background tasks keep to them (rates.h). */
+/* Computes rate limits from the size of the store, and makes background tasks keep to them. */
 #include "node/disk/rates.h"
 
 #include "node/disk/space.h"
@@ -47,7 +47,6 @@ uint64_t rate_of_copies(const struct node *node)
     if (node->options.catchup_bytes_per_s != 0)
         return node->options.catchup_bytes_per_s;
 
-    /* Count the slots of which this node has a replica. */
     uint32_t slots = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
         slots += atomic_load_explicit(&node->groups[i].holds, memory_order_relaxed);
@@ -72,6 +71,5 @@ bool pace_wait(const struct node *node, const struct pace *pace)
     if (now_us >= pace->due_us)
         return false;
 
-    /* A simulation cannot sleep. pause_us then returns false, and reading continues. */
     return node->world.pause_us(node->world.arg, MIN(pace->due_us - now_us, NODE_CHECK_PAUSE_US));
 }

@@ -120,7 +120,6 @@ void prefetch_release(struct prefetch *prefetch)
         return;
     prefetch->is_held = false;
 
-    /* If the prefetch has ended, it was kept only for the caller. */
     if (has_ended(prefetch)) {
         prefetch_free(prefetch);
         return;
@@ -148,20 +147,17 @@ static struct bytes command_bytes(const struct blob *command)
 static enum err filter_read_error(struct node *node, enum err err)
 {
     if (err == ERR_DISK_FAILED)
-        atomic_store(&node->read_failed, true); /* the next turn stops the node */
+        atomic_store(&node->read_failed, true);
     return err == ERR_DISK_FAILED || err == ERR_CORRUPT ? err : OK;
 }
 
 /* ---- step 2: reads on the read threads ------------------------------------------------------- */
 
-/* Runs step 2 on a read thread: reads rows from disk, so that they are in the store's cache when the loop needs them.
- * Which rows these are depends on the function that has started the prefetch. */
 static void read_task_run(struct node_background_task *task)
 {
     struct read_task *read_task = CONTAINER_OF(task, struct read_task, task);
     const struct prefetch *prefetch = read_task->prefetch;
 
-    /* Started by reads_fetch, whose caller has supplied a function that reads the rows. */
     if (prefetch->read != NULL) {
         prefetch->read(task->node, prefetch->group->slot, prefetch->arg);
         return;
@@ -179,20 +175,16 @@ static void read_task_run(struct node_background_task *task)
                                       &prefetch->missing, read_task->share, read_task->shares, &read_task->why);
 }
 
-/* Called instead of read_task_done if the node stops first. reads_free frees the prefetch. */
 static void read_task_forget(struct node_background_task *task)
 {
     read_task_free(CONTAINER_OF(task, struct read_task, task));
 }
 
-/* Called on the loop when a read task has finished. After the last task of a prefetch, decides how the prefetch goes
- * on. */
 static void read_task_done(struct node_background_task *task)
 {
     struct read_task *read = CONTAINER_OF(task, struct read_task, task);
     struct prefetch *prefetch = read->prefetch;
 
-    /* Only a damaged row or a disk failure counts as an error here. The prefetch keeps the first one. */
     if (filter_read_error(task->node, read->err) != OK && prefetch->why.err == OK)
         (void)why_set(&prefetch->why, read->err, "%s", read->why.text);
     read_task_free(read);
@@ -200,9 +192,7 @@ static void read_task_done(struct node_background_task *task)
     if (!list_is_empty(&prefetch->tasks))
         return;
 
-    /* Step 2 is complete. Normally step 1 now runs again, to see whether more rows are missing. Two kinds of prefetch
-     * have no step 1, because a single task reads all their rows: one that runs a caller's own `read` function, and one
-     * that finds the payloads to withhold. */
+    /* Normally step 1 now runs again, to see whether more rows are missing. */
     bool skips_step_1 = prefetch->read != NULL || prefetch->withholds;
     prefetch->rounds++;
     if (prefetch->why.err != OK || skips_step_1 || prefetch->rounds == NODE_PREFETCH_ROUNDS)
@@ -211,18 +201,13 @@ static void read_task_done(struct node_background_task *task)
         list_append(&prefetch->group->node->reads->awaiting_lookup, &prefetch->awaiting_link);
 }
 
-/* Has the read threads load a prefetch's rows from disk (step 2 at the top of this file). The rows listed in
- * prefetch->missing are divided among up to NODE_PREFETCH_SHARES parallel tasks.
- *
- * Some prefetches have no such list, and load their rows by running a function that reads them. Such a prefetch gets
- * one task (see read_task_run). */
+/* Starts step 2: divides prefetch->missing among up to NODE_PREFETCH_SHARES tasks. A prefetch without step 1 gets one
+ * task. */
 static void start_read_tasks(struct prefetch *prefetch)
 {
     struct node *node = prefetch->group->node;
     uint32_t shares = MAX(MIN(prefetch->missing.count, (uint32_t)NODE_PREFETCH_SHARES), 1u);
 
-    /* These rows were not in memory, so those of the next commands may not be either. For a while, have the rows of
-     * every new log entry prefetched. */
     node->reads->prefetch_all_until_ms = node->now_ms + NODE_READS_SLOW_MS;
 
     for (uint32_t i = 0; i < shares; i++) {
@@ -341,7 +326,6 @@ struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t
 
 struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret)
 {
-    /* Try with the rows in memory: a read that needs the disk fails instead of blocking the loop. */
     store_forbid_waiting(true);
     *ret = msg_withhold(group->node->msg, group->slot, blob_bytes(command));
     bool would_wait = store_would_have_waited();
@@ -395,7 +379,6 @@ void reads_for_parked(struct group *group)
 {
     struct disk_apply *parked = disk_parked(group);
 
-    /* An entry has needed the disk, so for a while prefetch the rows of every new log entry (reads_for_new_entry). */
     group->node->reads->prefetch_all_until_ms = group->node->now_ms + NODE_READS_SLOW_MS;
 
     /* The entries resume as soon as the first one has its rows. */
@@ -414,14 +397,12 @@ void reads_for_parked(struct group *group)
 
 /* ---- periodic work: a gate postpones it until its rows are in memory ------------------------ */
 
-/* Runs on a read thread, for reads_are_ready: makes the reads that the periodic work will need. */
 static void gate_run(struct node_background_task *task)
 {
     const struct reads_gate *gate = CONTAINER_OF(task, struct reads_gate, task);
     gate->read(task->node, gate->slot, gate->arg);
 }
 
-/* Called on the loop when gate_run has finished, or when the node stops first. The next reads_are_ready tries again. */
 static void gate_done(struct node_background_task *task)
 {
     struct reads_gate *gate = CONTAINER_OF(task, struct reads_gate, task);
@@ -440,7 +421,6 @@ bool reads_are_ready(struct reads_gate *gate, struct group *group, reads_functio
         return true;
     }
 
-    /* Let a read thread call `read`. gate_done then clears is_reading, and counts the round. */
     *gate = (struct reads_gate){
         .task = {.worker = NODE_BACKGROUND_READ, .run = gate_run, .done = gate_done, .forget = gate_done},
         .slot = group->slot,

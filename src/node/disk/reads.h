@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Prefetches rows: brings the rows that a command needs into memory before the command is applied, so that the loop
- * and the disk thread do not block on disk reads. A prefetch changes only caches: a command has the same effect with
- * and without it. Private to the module. Thread: loop. */
+/* Prefetches rows (../README.md, "How rows are prefetched"). Private to the module. Thread: loop. */
 #ifndef NODE_READS_H
 #define NODE_READS_H
 
@@ -11,10 +9,10 @@
 #include "node/state/group.h"
 
 struct prefetch; /* the reads for one command or call */
-/* A function that makes the reads which some work will need, and ignores their results. Thread: loop or background */
+/* A function that makes the reads which some work will need, only to fill the caches. It ignores their results and
+ * errors, which the work meets again. Thread: loop or background */
 typedef void reads_function(struct node *node, slot_id slot, uint64_t arg);
 
-/* Creates node->reads, which keeps track of the running prefetches. */
 void reads_new(struct node *node);
 /* Call it after background_free. All prefetches of reads_check and reads_fetch must be released. */
 void reads_free(struct node *node);
@@ -27,8 +25,7 @@ void reads_for_new_entry(struct group *group, raft_index index, struct blob *com
 /* Prefetches the rows of the group's parked entries. Calls disk_resume when the first entry's rows are read. */
 void reads_for_parked(struct group *group);
 
-/* Checks that the rows that a command needs are not damaged. The only voter of a slot calls this before it logs a
- * command, because a logged command that cannot be applied would halt the slot.
+/* Checks that the rows that a command needs are not damaged.
  *
  * Returns NULL if the result is known at once; *ret_err and why then have it. Otherwise returns a prefetch, and
  * prefetch_result gives the result later. The caller owns the prefetch until prefetch_release.

@@ -149,7 +149,6 @@ static bool frees_space(uint8_t kind)
     return kind == COMMAND_RAISE_FLOOR || kind == COMMAND_MEMBERS;
 }
 
-/* Whether the peer votes, and its disk_free_mb is known. */
 static bool is_measured_voter(const struct raft_progress_status *peer)
 {
     return !peer->learner && peer->has_reported_disk;
@@ -194,7 +193,6 @@ static bool are_half_exhausted(const struct group *group)
 
 bool space_is_exhausted_for(const struct group *group, uint8_t kind)
 {
-    /* A leader that still accepts appends has space for everything. Commands that free space are never refused. */
     if (!space_refuses_appends(group) || frees_space(kind))
         return false;
     return refuses(group->node, WORK_DELETES) || are_half_exhausted(group);
@@ -235,7 +233,6 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     return command_stores_payloads(kind);
 }
 
-/* Appends a node and its free space to a comma-separated list. */
 static void append_node_space(struct buf *out, node_id id, uint32_t free_mb)
 {
     buf_printf(out, "%snode %" PRIu64 " has %u MiB", out->len > 0 ? ", " : "", id, free_mb);
@@ -335,7 +332,6 @@ static bool needs_reserve(struct node *node, enum space_level level)
     return !store_has_space(node->store, /* bytes */ 0);
 }
 
-/* Returns how far the node has used up its reserve. */
 static enum space_reserve measure_reserve(struct node *node, const struct space_measurement *measured)
 {
     struct space *space = node->space;
@@ -352,8 +348,6 @@ static enum space_reserve measure_reserve(struct node *node, const struct space_
         space->reserve_bytes = MIN(measured->free_bytes / RESERVE_DIVISOR, (uint64_t)RESERVE_MAX_BYTES);
     }
 
-    /* Beyond the reserve, a leader stops proposing deletes. Some are already on their way, so a follower refuses them
-     * only beyond twice the reserve. */
     uint64_t used_bytes = measured->written_bytes - space->written_before_reserve;
     if (used_bytes > 2 * space->reserve_bytes)
         return RESERVE_OVERDRAWN;
@@ -412,8 +406,6 @@ static bool adjust_ballast(struct node *node, const struct space_measurement *me
     return true;
 }
 
-/* Compares the free space with the two limits. spare_bytes leaves out the space of a released ballast, and
- * free_bytes includes it. So SPACE_SPENT means that even this space is used up. */
 static enum space_level level_of(const struct space_measurement *measured, uint64_t soft_bytes, uint64_t hard_bytes)
 {
     if (measured->free_bytes < hard_bytes)
@@ -650,12 +642,10 @@ static bool is_needed_for_commit(struct group *group, raft_index first_refused)
 {
     uint64_t now_ms = group->node->now_ms;
 
-    /* Once even the space of the ballast is used up, the follower makes no exception. */
     if (refuses(group->node, WORK_NEEDED_ENTRIES))
         return false;
 
-    /* refused_index is 0 while no timer runs. The caller resets it to 0 when the entry commits, so any other value
-     * means that the entry is still uncommitted. */
+    /* refused_index is 0 while no timer runs. The caller resets it when the entry commits. */
     if (group->refused_index == 0) {
         group->refused_index = first_refused;
         group->refused_ms = now_ms;
@@ -667,15 +657,10 @@ static bool is_needed_for_commit(struct group *group, raft_index first_refused)
 
 /* Keeps a follower whose disk is full from storing more messages: cuts the leader's packet off before the first entry
  * that the follower refuses, such as an append. Returns packet unchanged, or a shortened copy stored in *shortened, or
- * NULL if nothing can be accepted.
- *
- * If the other voters cannot commit a refused entry alone, all later deletes are stuck behind it. To notice that, the
- * follower times how long the entry (group->refused_index) stays uncommitted. is_needed_for_commit starts that timer,
- * and setting refused_index to 0 stops it. */
+ * NULL if nothing can be accepted. */
 static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
                                                struct raft_packet *shortened)
 {
-    /* The normal case: the disk is not full, so accept everything. */
     if (!refuses(group->node, WORK_REPLICATION)) {
         group->refused_index = 0;
         return packet;
@@ -690,8 +675,7 @@ static const struct raft_packet *limit_if_full(struct group *group, const struct
     if (acceptable_count == packet->entries_count)
         return packet;
 
-    /* If a refused entry has stayed uncommitted for long, the other voters evidently cannot commit it alone. Then
-     * accept the whole packet after all. The packet's entries begin at pos.index + 1. */
+    /* The packet's entries begin at pos.index + 1. */
     raft_index first_refused = packet->pos.index + 1 + acceptable_count;
     if (is_needed_for_commit(group, first_refused))
         return packet;

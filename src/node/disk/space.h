@@ -31,8 +31,8 @@ enum space_reserve {
 struct space_measurement {
     uint64_t total_bytes, free_bytes; /* of the disk. A store in memory has no size: both are 0 */
     uint64_t spare_bytes;             /* free_bytes without the space of a released ballast file */
-    uint64_t table_bytes;             /* the size of the database's tables */
-    uint64_t written_bytes;           /* to the database, since the start */
+    uint64_t table_bytes;             /* the size of the store's tables */
+    uint64_t written_bytes;           /* to the store, since the start */
     enum space_level level;
     enum space_reserve reserve;
 };

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Produces this node's part of a certificate of erasure. A certificate covers one delete, or all deletes of one job.
- * The node signs what its own replicas have recorded (proof.c), and asks no other node. src/certificate defines the
- * statement. */
+/* Produces this node's part of a certificate of erasure. The node signs what its own replicas have recorded (proof.c),
+ * and asks no other node. src/certificate defines the statement. */
 #include "certificate/certificate.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
@@ -52,14 +51,13 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
 
     ret->job = found.items[0];
 
-    /* Ask whether all nodes have purged up to the log index at which the job ended. */
     return msg_get_proof(node->msg, slot, ret->job.ended_index, purge_scope_of(ret->job.erases), &ret->proof,
                          /* why */ NULL);
 }
 
 /* ---- prefetches (disk/reads.h). They ignore errors, because attest repeats the reads ---------- */
 
-/* Brings the rows of one delete into the store's cache, by reading them and dropping the result.
+/* Prefetches the rows of one delete.
  *
  * A prefetch callback gets the slot of the waiting call, which need not be that of the delete, and one number. So
  * slot_and_index names the delete: its log index * SLOTS_MAX + its slot. */
@@ -75,17 +73,15 @@ static void prefetch_delete(struct node *node, slot_id call_slot, uint64_t slot_
     arena_done(&arena);
 }
 
-/* A visitor for store_visit_jobs: stores the log index of the first job, and ends the visit. */
 static bool save_first_log_index(void *log_index, const struct job_entry *entry)
 {
     *(uint64_t *)log_index = entry->log_index;
     return false;
 }
 
-/* Reads the rows of a job only to bring them into the store's cache, so that add_slots will not wait for the disk.
- * Covers all slots of which this node holds a replica.
+/* Prefetches the rows of a job in all slots of which this node holds a replica.
  *
- * The signature of a prefetch callback has no room for a string, so id_hash is the hash of the job's id. */
+ * id_hash is the hash of the job's id. */
 static void prefetch_job(struct node *node, slot_id call_slot, uint64_t id_hash)
 {
     struct store_value value;
@@ -94,8 +90,7 @@ static void prefetch_job(struct node *node, slot_id call_slot, uint64_t id_hash)
     store_value_init(&value);
     arena_init(&arena);
 
-    /* The event loop first calls this function with disk reads forbidden, only to learn whether any row is missing from
-     * memory. That call can stop at the first missing row (store_would_have_waited). */
+    /* The loop first calls this function with disk reads forbidden, and can stop at the first missing row. */
     for (slot_id slot = 0; slot < node->groups_count && !store_would_have_waited(); slot++) {
         struct row_delete_job row = {0};
         uint64_t log_index = 0; /* stays 0, which no row has, if the slot lacks the job */

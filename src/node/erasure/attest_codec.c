@@ -15,7 +15,6 @@ struct attested {
     struct certificate_part part;
 };
 
-/* Encodes or decodes the statement's item for one slot. */
 static void slot_fields(struct codec *codec, struct certificate_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
@@ -25,7 +24,6 @@ static void slot_fields(struct codec *codec, struct certificate_slot *slot)
                   &slot->ended_ms, &slot->purged_ms);
 }
 
-/* Encodes or decodes one node's part of the certificate: its statement, its public key and its signature. */
 static void attested_fields(struct codec *codec, struct attested *attested)
 {
     struct certificate_job *job = &attested->job;
@@ -43,7 +41,7 @@ static void attested_fields(struct codec *codec, struct attested *attested)
     CODEC_ARRAY(codec, attested->slots, attested->slots_count, SLOTS_MAX, slot_fields); /* the attested slots */
 }
 
-/* statement->record and statement->removed are not sent: the receiver fills them in from its own data. */
+/* The fields `record` and `removed` of the statement are not sent (node_attested_decode). */
 void attested_encode(struct buf *buf, const struct certificate_part *part)
 {
     const struct certificate_statement *statement = &part->statement;
@@ -71,8 +69,6 @@ bool node_attested_decode(struct bytes answer, struct arena *arena, struct certi
     if (!codec_is_done(&codec))
         return false;
 
-    /* The codec cannot fill the statement's C strings and pointers directly, and has left their values in
-     * `attested`. */
     *ret = attested->part;
     ret->statement.cluster = arena_string(arena, attested->cluster);
     ret->statement.build = arena_string(arena, attested->build);

@@ -1,13 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the channels that a slot's erasures cover, so that an urgent pass can skip all other channels.
  *
- * - A delete or an edit with `erase` covers its channel. Its record in the delete log names the channel.
- * - A job by user covers the channels in which its users had written, even if it has found no message there.
- * - Any other job covers the channels that it selects.
- *
- * All of this is read from replicated rows, so it holds after a restart and after a delta too. If anything is
- * missing or cannot be read, the channels count as unknown, and the caller purges all deletes of the slot. Thread:
- * any. */
+ * If anything is missing or cannot be read, the channels count as unknown.
+ * Thread: any. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -85,8 +80,7 @@ static void add_channels_of_records(struct channel_search *search)
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* Notes the channel numbers in `list` (each an le64), so that resolve_channel_numbers looks up their names.
- * search->unresolved_numbers is used as a set, so the value does not matter. */
+/* Notes the channel numbers in `list` (each an le64), so that resolve_channel_numbers looks up their names. */
 static void queue_channel_numbers(struct channel_search *search, struct bytes list)
 {
     for (struct reader numbers = reader_of(list); reader_left(&numbers) > 0;)
@@ -124,8 +118,7 @@ static void add_channels_of_job(struct channel_search *search, const struct row_
     }
 }
 
-/* Callback of store_visit_jobs. Adds a job's channels to the search if this purge must include them. Returns false,
- * which stops the visit, if the search has failed. */
+/* Adds a job's channels to the search if this pass must include them. */
 static bool visit_job(void *arg, const struct job_entry *entry)
 {
     struct channel_search *search = arg;
@@ -137,11 +130,7 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     if (!search->is_ok)
         return false;
 
-    /* The job must have ended within the log indexes that are being purged. job_concerns_erasures then accepts:
-     * - A job with `erase`.
-     * - A job without `erase` that has deleted all messages of a user, and so has removed the user rows. If that user
-     *   is erased later, no row says which channels still have the user's bytes on disk. So purge those channels
-     *   now. */
+    /* The job must have ended within the log indexes that are being purged. */
     bool has_ended_in_part = job.ended_index > part->before.erasures_through && job.ended_index <= part->target;
     if (has_ended_in_part && job_concerns_erasures(&job))
         add_channels_of_job(search, &job);
@@ -174,7 +163,7 @@ static void add_channels_of_jobs(struct channel_search *search)
     resolve_channel_numbers(search);
 }
 
-/* ---- what hides channels ---------------------------------------------------------------------- */
+/* ---- whether the search can have missed a channel --------------------------------------------- */
 
 bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part)
 {
@@ -183,7 +172,7 @@ bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part
         return false;
 
     /* The search needs all records of erasures and all rows of jobs above before.erasures_through. But those up to the
-     * log index requested_floor may have been removed. */
+     * requested floor (upkeep/delete_log_collection.c) may have been removed. */
     if (state.requested_floor > part->before.erasures_through)
         return false;
 

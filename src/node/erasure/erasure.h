@@ -1,11 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Erases messages, and proves it:
- *
- *   purge.c          removes the bytes of deleted messages from all files. purge_due.c decides when, purge_keys.c finds
- *                    their keys, erased_channels.c the channels of erasures, purged_index.c stores how far each slot is
- *                    purged, and purge_counts.c counts the pending deletes for the metrics
- *   proof.c          records in each slot how far all nodes have applied and purged its deletes
- *   attest.c         signs what the slots have recorded about a purge; attest_codec.c encodes the statement
+/* Purges deleted messages from the files, and proves it.
  *
  * Thread: loop. */
 #ifndef NODE_ERASURE_H
@@ -17,10 +11,9 @@ struct buf;
 struct group;
 
 /* ---- deleted messages in the files of this node ----------------------------------------------- */
-/* Creates the purge state of a node with this many slots. Both passes begin idle. */
 struct purge *purge_new(uint32_t slots);
 void purge_free(struct purge *purge); /* no background work may be open */
-/* Finds once a second what must be purged, and advances the purge by one step. The node loop calls it (turn.c). */
+/* Finds once a second what must be purged, and runs the current state of the working pass. */
 void purge_tick(struct node *node);
 /* Makes the next periodic scan read the slot's delete log and purge marker again, to find what must be purged. */
 void purge_request_reread(struct group *group);
@@ -50,8 +43,8 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret);
 
 /* ---- what all nodes have applied and purged --------------------------------------------------- */
 struct proofs *proofs_new(uint32_t slots);
-void proofs_free(struct proofs *proofs);                           /* no call and no background work may be open */
-void proofs_each_second(struct node *node);                        /* call it once a second */
+void proofs_free(struct proofs *proofs); /* no call and no background work may be open */
+void proofs_each_second(struct node *node);
 void proof_request_reread(struct group *group);                    /* the slot may have something new to prove */
 void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF command was applied, with this result */
 /* Ends a NODE_CALL_REPLICAS call, with which the leader has asked all nodes how far they have applied and purged the

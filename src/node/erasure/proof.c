@@ -1,13 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets the cluster tell a client that a delete has taken effect on all nodes, and that the deleted bytes have left all
- * disks. For this, each slot stores a proof: how far all nodes have applied and purged its deletes.
+/* Records the proofs of the slots that this node leads (../README.md, "How a delete is proven").
  *
- * The leader learns the nodes' progress from a NODE_CALL_REPLICAS call, which asks every node that has, or may have
- * had, a replica. It then commits a PROOF command. From then on, any replica can answer without asking another node,
- * and the proof stays valid even if a node goes down.
- *
- * The leader makes such a call periodically, once a second, while its slot has something to prove, and the call can
- * succeed. A client that asks for the state of a delete makes the same call, and so need not wait for that second. */
+ * The leader's periodic call and a client's question about a delete are both NODE_CALL_REPLICAS calls, and both can
+ * lead to a proof. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -69,7 +64,7 @@ void proof_applied(struct group *group, struct msg_proven proven)
 
 /* ---- what the answers prove ------------------------------------------------------------------- */
 
-/* Whether the node has answered as a current member of the slot, and not as a former replica. */
+/* Whether the node has answered as a node of the slot's Raft configuration, and not as a former replica. */
 static bool has_member(const struct node_admin *answers, node_id id)
 {
     for (uint32_t i = 0; i < answers->items_count; i++)
@@ -78,7 +73,7 @@ static bool has_member(const struct node_admin *answers, node_id id)
     return false;
 }
 
-/* Whether the answers cover every node concerned. They do not if the slot has got a new member since the call began,
+/* Whether the answers cover every node concerned. They do not if the slot has got a new replica since the call began,
  * or if the array of answers is full, so that former replicas may have been left out. */
 static bool answers_cover_all_nodes(const struct group *group, const struct node_admin *answers)
 {
@@ -100,7 +95,7 @@ static struct command_proof proof_from(const struct group *group, const struct n
 {
     struct command_proof ret = {.applied = asked_index, .erased = asked_index, .purged = asked_index};
 
-    /* Store the slot's members with the proof, so that clients can be told which nodes have purged a delete. */
+    /* Store the slot's nodes with the proof, so that clients can be told which nodes have purged a delete. */
     node_id members[GROUP_NODES_MAX];
     static_assert((int)GROUP_NODES_MAX <= (int)NODE_SET_MAX, "all members fit");
     for (uint8_t i = 0, count = group_list_nodes(group, members); i < count; i++)
@@ -144,12 +139,11 @@ static bool proves_something_new(const struct group *group, const struct node_ca
 /* Whether the slot should record the proof that the answers to the call give. */
 static bool should_record(const struct group *group, const struct node_call *call, struct command_proof proof)
 {
-    /* This node must have led since the call began. Otherwise another leader may have changed the members meanwhile. */
     if (raft_role(group->raft) != RAFT_LEADER || raft_current_term(group->raft) != call->priv.term)
         return false;
 
-    /* An incomplete or halted replica could not apply the PROOF command. And if the slot's replicas differ and no state
-     * has a majority (is_undecided), this one may have the wrong rows. */
+    /* An incomplete or halted replica could not apply the PROOF command, and in an undecided slot this one may have the
+     * wrong rows. */
     if (!replica_is_complete(group) || replica_is_halted(group) || group->is_undecided)
         return false;
 
@@ -195,12 +189,11 @@ void proof_finish_call(struct group *group, struct node_call *call)
 
 /* ---- the periodic calls ----------------------------------------------------------------------- */
 
-/* Prefetches the rows that read_unproven needs. */
 static void prefetch_unproven(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
     enum err err = msg_find_unproven(node->msg, slot, &(struct msg_unproven){0});
-    (void)err; /* this only fills the cache; read_unproven reports the error */
+    (void)err;
 }
 
 /* Fills proof->cached, the leader's cached copy of the slot's proof and of the oldest deletes that it does not cover.
@@ -209,8 +202,6 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
 {
     struct msg_unproven found;
 
-    /* The copy is valid for the Raft term in which it was read, or until the slot gets something new to prove
-     * (proof_request_reread then sets cached_in_term to 0). */
     if (proof->cached_in_term == group->term)
         return true;
     if (!reads_are_ready(&proof->gate, group, prefetch_unproven, /* unused arg */ 0))
@@ -230,11 +221,7 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
     return true;
 }
 
-/* Whether it is worth asking all nodes now, because their answers would probably advance the proof.
- *
- * `cached` has the log indexes that are next to be proven, each 0 if there is none: the oldest delete not proven to be
- * applied (unapplied), the oldest delete not proven to be purged (unpurged), and the oldest erasure not proven to be
- * purged (unerased). It is enough that all nodes may have got past one of the three. */
+/* Whether it is worth asking all nodes now, because their answers would probably advance the proof. */
 static bool is_worth_asking(struct group *group, const struct msg_unproven *cached)
 {
     bool may_be_applied = cached->unapplied != 0;
@@ -286,7 +273,7 @@ static void prove_slot(struct group *group, struct slot_proof *proof)
 
 void proofs_each_second(struct node *node)
 {
-    if (node->has_begun_drain || node->is_ending) /* the node is stopping */
+    if (node->has_begun_drain || node->is_ending)
         return;
     for (uint32_t i = 0; i < node->groups_count && !node->is_failed; i++)
         prove_slot(&node->groups[i], &node->proofs->slots[i]);
@@ -296,7 +283,6 @@ void proof_get_overdue(const struct group *group, struct node_metrics *ret)
 {
     const struct slot_proof *proof = proof_of(group);
 
-    /* job_waiting_since_ms is the cluster time since which a job has waited for that proof; 0: none waits. */
     if (proof->cached.job_waiting_since_ms != 0)
         overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot,
                       (int64_t)(node_time_ms(group->node) - proof->cached.job_waiting_since_ms), "replica_behind");

@@ -1,18 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes the bytes of deleted messages from the files of this node.
  *
- * No read returns a message after its delete, but its bytes stay in the tables of RocksDB and in the Raft log. A pass
- * removes them for the slots that are due (purge_due.c), each up to the index that the slot had applied when the pass
- * began. The pass rewrites the tables, shortens the Raft logs, replaces the log's files, and finally stores up to which
- * log index each slot is purged (purged_index.c). STATE_ROWS lists its transitions.
+ * A pass takes the slots that are due (purge_due.c), each up to its target. It rewrites the tables and replaces the
+ * write-ahead log, both with store_purge. It then shortens the Raft logs, replaces their files, and stores how far each
+ * slot is purged (purged_index.c).
  *
- * There are two kinds of passes:
- *
- *   urgent    purges only the channels of the erasures, and is usually done in a second or two
- *   routine   purges all deletes. If a retention rule deletes in most channels, that can take hours
- *
- * Only one pass works at a time. A routine pass pauses after each step of its rewrite, and an urgent pass can run in
- * any pause. After that, the routine pass gets as much time. So neither kind can hold up the other. */
+ * Only one pass works at a time. An urgent pass is usually done in a second or two, and a routine pass can take
+ * hours. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -30,7 +24,7 @@
 
 enum pass_state {
     PASS_IDLE,        /* there is no pass of this kind */
-    PASS_PAUSED,      /* the slots of the pass are chosen, and it waits for its turn */
+    PASS_PAUSED,      /* the slots of the pass are chosen, and it waits until it may work */
     PASS_REWRITING,   /* a background thread rewrites the tables that have deleted keys */
     PASS_TABLES_KEPT, /* old tables cannot be deleted yet, for example because of a RocksDB snapshot */
     PASS_SHORTENING,  /* the slots remove the applied entries from their Raft logs */
@@ -51,8 +45,8 @@ struct pass {
     const char *last_failure; /* static string: why the last one could not rewrite the tables, or NULL */
 
     uint64_t began_ms;
-    uint64_t began_cluster_ms;  /* the cluster time at which the slots had applied their targets */
-    const char *blocked_by;     /* static string: what the pass waits for, or NULL */
+    uint64_t began_cluster_ms;  /* the cluster time at which the parts' targets were taken */
+    const char *blocked_by;     /* static string: what the pass waits for, or NULL; see api/openapi.yaml */
     uint32_t last_old_log_file; /* RENEWING: the log files up to this number must be deleted */
     uint64_t clean_ms;          /* CLEAN, SAVING: the cluster time at which the files became clean */
     struct disk_task save;
@@ -79,7 +73,7 @@ struct purge {
     bool has_new_scan;           /* choose_working_pass has not used the last scan yet */
 
     uint64_t urgent_due_since_ms; /* since when an urgent pass is due, but waits for running erasures; 0: it does not */
-    uint64_t routine_priority_until_ms; /* the routine pass keeps its turn until a step ends at this time or later */
+    uint64_t routine_priority_until_ms; /* the routine pass has priority until a step ends at this time or later */
 };
 
 typedef void pass_tick(struct node *node, struct pass *pass);
@@ -103,8 +97,8 @@ static pass_tick retry_rewrite, shorten_logs, renew_log, check_log_files, start_
 /* clang-format on */
 
 static const struct {
-    pass_tick *tick;       /* NULL: choose_working_pass, rewrite_done or save_done leaves the state */
-    unsigned allowed_next; /* the states that may follow */
+    pass_tick *tick; /* NULL: choose_working_pass, rewrite_done or save_done leaves the state */
+    unsigned allowed_next;
 } states[PASS_STATES] = {
 #define X(state, tick, next) [PASS_##state] = {tick, next},
     STATE_ROWS(X)
@@ -115,23 +109,22 @@ static const struct {
 static_assert((0 STATE_ROWS(X)) == BIT(STATES) - 1, "every state needs a row");
 #undef X
 
-/* Whether the pass waits for an older RocksDB snapshot to be closed. Such a snapshot keeps the deleted rows in the
- * files. store_purge reports this obstacle as "snapshot". */
+/* store_purge reports an older RocksDB snapshot, which keeps the deleted rows in the files, as "snapshot". */
 static bool waits_for_snapshot(const struct pass *pass)
 {
     return pass->blocked_by != NULL && strcmp(pass->blocked_by, "snapshot") == 0;
 }
 
-/* Moves the pass to its next state. blocked_by says what that state waits for: a static string, or NULL. */
+/* blocked_by says what the next state waits for: a static string, or NULL. */
 static void enter_state(struct node *node, struct pass *pass, enum pass_state next, const char *blocked_by)
 {
-    assert(states[pass->state].allowed_next & 1u << next); /* STATE_ROWS allows this transition */
+    assert(states[pass->state].allowed_next & 1u << next);
     pass->state = next;
     pass->entered_ms = node->now_ms;
     pass->blocked_by = blocked_by;
 
-    /* The RocksDB snapshot for which a pass waits may belong to a consistency check, which normally reads slowly. This
-     * flag makes the check run at full speed. Both passes can share the flag, because only one works at a time. */
+    /* The RocksDB snapshot for which a pass waits may belong to a check, which normally reads slowly. This flag makes
+     * the check run at full speed. Both passes can share the flag, because only one works at a time. */
     atomic_store(&node->purge_waits, waits_for_snapshot(pass));
 }
 
@@ -145,7 +138,6 @@ static bool is_working(const struct pass *pass)
     return pass->state != PASS_IDLE && pass->state != PASS_PAUSED;
 }
 
-/* Takes all slots out of the pass, and makes it idle. */
 static void end_pass(struct node *node, struct pass *pass)
 {
     struct purge *purge = node->purge;
@@ -210,8 +202,7 @@ static bool can_purge(const struct group *group)
     if (!replica_is_complete(group) && purge_slot_of(group)->purged.state != PURGED_DROPPED)
         return false;
 
-    /* A pass must remove the applied entries from the Raft log. The log has such entries if `applied` is above
-     * base.index, after which it begins. They cannot be removed during an install.
+    /* A pass must remove the applied entries from the Raft log, which it cannot do during an install.
      *
      * A replica that is being removed must wait too: the rewritten tables would keep the rows that are not removed
      * yet. */
@@ -245,12 +236,6 @@ static bool includes_slot(const struct pass *pass, const struct group *group)
     return has_unpurged_bytes(slot) && can_purge(group);
 }
 
-/* Adds the slot to the pass that is being planned. The new part remembers how far the slot is already purged
- * (`before`), so that the pass can skip that work.
- *
- * For the metrics, the part also remembers how many unpurged deletes have been counted so far (later_at_start). When
- * the pass has purged them, end_part subtracts this number. Resetting the count to 0 would lose the deletes that arrive
- * during the pass. */
 static void add_part(struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -325,9 +310,8 @@ static void choose_working_pass(struct node *node)
     struct purge *purge = node->purge;
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
 
-    /* A series of urgent passes could starve the routine pass. So each urgent pass, when it ends, reserves the time
-     * until routine_priority_until_ms for the routine pass. entered_ms is when the routine pass last paused. If
-     * reserved time was still left then, the routine pass runs another step before any new pass is planned. */
+    /* entered_ms is when the routine pass last paused. If it still had priority then (end_pass), it runs another step
+     * before any new pass is planned. */
     bool routine_has_priority = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_priority_until_ms;
 
     /* What is due is found by scan_slots, once a second. So plan passes only once after each scan. */
@@ -339,7 +323,6 @@ static void choose_working_pass(struct node *node)
             plan_pass(node, urgent);
     }
 
-    /* A pass in PASS_PAUSED is ready to work: it was just planned, or is between two steps. */
     if (urgent->state == PASS_PAUSED)
         start_rewrite(node, urgent);
     else if (routine->state == PASS_PAUSED)
@@ -392,14 +375,12 @@ static void rewrite_failed(struct node *node, struct pass *pass)
     } else if (pass->err == ERR_DISK_FULL) {
         /* Pause ten times as long as the attempt took, so that failed attempts use little of the time. */
         postpone(node, pass, "disk", 10 * MIN(ms_in_state(node, pass), NODE_PURGE_PAUSE_MS));
-    } else { /* if the database itself has failed, store_poll stops the node */
+    } else { /* if the store itself has failed, store_poll stops the node */
         log_warn("node", "cannot purge deleted messages, trying again later", "detail=%s", LOG_QUOTED(pass->why.text));
         postpone(node, pass, "error", NODE_PURGE_PAUSE_MS);
     }
 }
 
-/* Called on the node's event loop when the background thread has rewritten tables. Chooses the next state of the
- * pass. */
 static void rewrite_done(struct node_background_task *task)
 {
     struct node *node = task->node;
@@ -420,7 +401,6 @@ static void rewrite_done(struct node_background_task *task)
     } else if (strcmp(pass->tables_kept_by, STORE_PURGE_PAUSED) == 0) { /* one step is done, and more follow */
         enter_state(node, pass, PASS_PAUSED, /* blocked_by */ NULL);
     } else {
-        /* The old tables are still in use, for example by a snapshot. Wait, and try again. */
         enter_state(node, pass, PASS_TABLES_KEPT, pass->tables_kept_by);
     }
 }
@@ -430,7 +410,7 @@ static void rewrite_done(struct node_background_task *task)
 /* Called repeatedly in PASS_SHORTENING. Old entries of the Raft logs still contain the deleted messages, so this
  * removes each slot's entries up to its shorten_to_index. Enters the next state when that is done.
  *
- * It also shortens the logs of slots that are not being purged. All slots share the log's files, and the next step
+ * It also shortens the logs of slots that are not being purged. All slots share the log's files, and PASS_RENEWING
  * copies every remaining entry to new files, so shorter logs leave less to copy. */
 static void shorten_logs(struct node *node, struct pass *pass)
 {
@@ -496,8 +476,8 @@ static void assert_files_are_clean(const struct node *node, const struct pass *p
     }
 }
 
-/* Begins the last stage of a pass, when the deleted bytes are gone from the files. For each slot of the pass, it queues
- * a write that records up to which log index the slot is purged, and since when (clean_ms). */
+/* For each slot of the pass, queues a write that records up to which log index the slot is purged, and since when
+ * (clean_ms). */
 static void start_save(struct node *node, struct pass *pass)
 {
     assert_files_are_clean(node, pass);
@@ -521,8 +501,8 @@ static enum err save_run(struct disk_task *task, struct store_batch *batch, stru
     return OK;
 }
 
-/* Called when a pass has purged a slot, and has recorded that on disk. Notes in memory how far the slot is now purged,
- * and resets slot->due, from which purge_due.c decides when the slot needs its next pass. */
+/* Notes in memory how far the slot is now purged, and resets slot->due, from which purge_due.c decides when the slot
+ * needs its next pass. */
 static void end_part(const struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -574,7 +554,7 @@ static void save_done(struct disk_task *task)
 void purge_tick(struct node *node)
 {
     struct purge *purge = node->purge;
-    if (node->is_failed || node->has_begun_drain) /* has_begun_drain: the node is stopping */
+    if (node->is_failed || node->has_begun_drain)
         return;
 
     if (node->now_ms >= purge->scanned_ms + NODE_SECOND_MS)
@@ -617,14 +597,11 @@ const char *purge_blocked_by(const struct group *group)
     return NULL;
 }
 
-/* Called instead of rewrite_done if the node stops first. There is nothing to do: purge_free frees the memory of the
- * pass. */
 static void rewrite_forget(struct node_background_task *task)
 {
     (void)task;
 }
 
-/* Called instead of save_done if the node stops first. There is nothing to do, because the task owns no memory. */
 static void save_forget(struct disk_task *task)
 {
     (void)task;

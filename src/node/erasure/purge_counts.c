@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Counts, for the metrics, the deletes that are not purged yet. The counts are only in memory, so the counting begins
- * anew after each start. Deletes from before that moment (up to the log index last_old_index) are read from the delete
- * log into counts.old, a few at a time. Each delete after that moment is added to counts.later when it is applied. A
- * delete counts until the slot's purged index passes it, even if an erasure has removed its bytes before. */
+ * anew after each start. A delete counts until the slot's purged index passes it, even if an erasure has removed its
+ * bytes before. */
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
 
@@ -27,12 +26,11 @@ void purge_on_delete(struct group *group, const struct msg_delete_result *delete
     purge_due_add(group->node, &purge_slot_of(group)->due, deleted->deleted_at_ms);
 }
 
-/* Prefetches the delete records that purge_counts_read counts next. */
 static void prefetch_records(struct node *node, slot_id slot, uint64_t counted_index)
 {
     enum err err = msg_sum_deletes(node->msg, slot, counted_index, UINT64_MAX, NODE_PURGE_COUNT_MAX,
                                    &(struct msg_deletes_sum){0}, NULL);
-    (void)err; /* this only fills the cache; purge_counts_read reports the error */
+    (void)err;
 }
 
 enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *records_left)
@@ -46,7 +44,6 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
         *counts = (struct purge_counts){
             .is_counting = true, .counted_index = slot->purged.deletes_through, .last_old_index = group->applied};
 
-    /* The records in (counted_index, last_old_index] are still to be counted. */
     if (counts->counted_index >= counts->last_old_index || *records_left == 0)
         return OK;
     if (!reads_are_ready(&slot->counts_gate, group, prefetch_records, counts->counted_index))
@@ -69,15 +66,14 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 void purge_counts_subtract(struct purge_counts *counts, const struct purge_part *part)
 {
     /* The subtraction below needs counts that have been kept since the pass began. But they may have been reset
-     * meanwhile, for example because a copy from another node has replaced the slot's data. Then it is unknown how many
-     * of the counted deletes are purged. So clear the counts, and let purge_counts_read count again. */
+     * meanwhile, for example because an install has replaced the slot's data. Then it is unknown how many of the
+     * counted deletes are purged. So clear the counts, and let purge_counts_read count again. */
     if (!counts->is_counting || counts->last_old_index > part->target) {
         *counts = (struct purge_counts){0};
         return;
     }
 
-    /* The pass has purged every delete from before it began: all of counts->old, and what counts->later had at that
-     * time (later_at_start). Only the deletes that were applied during the pass remain. */
+    /* Only the deletes that were applied during the pass remain. Resetting the counts to 0 would lose them. */
     assert(part->later_at_start.deletes <= counts->later.deletes);
     counts->later.deletes -= part->later_at_start.deletes;
     counts->later.messages -= part->later_at_start.messages;

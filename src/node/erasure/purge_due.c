@@ -3,9 +3,7 @@
  *
  * A slot needs a purge if it has a delete or a purge marker above its purged index. A routine pass is due after half of
  * the option erasure.deadline, or at once if the disk is nearly full or range tombstones take too much memory. An
- * urgent pass is due as soon as an erasure is applied.
- *
- * The need for a purge is derived from stored rows, so a restart or an install cannot make the node forget it. */
+ * urgent pass is due as soon as an erasure is applied. */
 #include "node/disk/space.h"
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
@@ -14,7 +12,7 @@
 void purge_request_reread(struct group *group)
 {
     purge_slot_of(group)->due.has_read_deletes = false;
-    proof_request_reread(group); /* the leader must also prove that all nodes have purged it (proof.c) */
+    proof_request_reread(group);
 }
 
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms)
@@ -54,7 +52,7 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
 
     struct purge_due *due = &slot->due;
     due->has_read_deletes = true;
-    due->is_urgent = state.erase > slot->purged.erasures_through; /* state.erase: the log index of the latest erasure */
+    due->is_urgent = state.erase > slot->purged.erasures_through;
 
     /* The deadline counts from the oldest unpurged delete.
      *
@@ -109,15 +107,13 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
     return OK;
 }
 
-/* Prefetches the row that read_marker needs. `purged` is there only to fit the type reads_function. */
 static void prefetch_marker(struct node *node, slot_id slot, uint64_t purged)
 {
     (void)purged;
     enum err err = store_get_purge_marker(node->store, slot, STORE_SLOT_REMAINS, &(struct row_purge_marker){0});
-    (void)err; /* this only fills the cache; read_marker reports the error */
+    (void)err;
 }
 
-/* Prefetches the rows that read_deletes and read_marker need. */
 static void prefetch_deletes_and_marker(struct node *node, slot_id slot, uint64_t purged)
 {
     if (read_first_unpurged(node, slot, purged, &(struct msg_slot_state){0}, &(struct msg_deletes_sum){0}) == OK)
@@ -173,8 +169,8 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
 /* Returns the age of a delete at which a routine pass is due. That is normally half of the deadline, which leaves the
  * other half for the pass itself.
  *
- * But the records of a delete job cannot be removed from the delete log before the job is purged. So the pass is due at
- * the latest shortly after records should be removed (delete_log_retention_ms). */
+ * But upkeep/delete_log_collection.c cannot remove the records of a delete job before the job is purged. So the age is
+ * at most a little more than delete_log_retention_ms, after which these records should go. */
 static uint64_t routine_age_ms(const struct node *node)
 {
     return MIN(node->options.erase_deadline_ms / 2, node->options.delete_log_retention_ms + NODE_PURGE_UNDATED_MS);
@@ -190,7 +186,7 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
         return due->is_urgent || (is_dropped && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS);
     }
 
-    if (due->oldest_unpurged_ms == 0) /* nothing to purge */
+    if (due->oldest_unpurged_ms == 0)
         return false;
     if (space_is_low(node) || store_has_too_many_tombstones(node->store))
         return true;
@@ -232,8 +228,7 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
                       slot->install_wait.blocked_by);
     }
 
-    /* The purge of a dropped replica is put off for NODE_PURGE_DROPPED_MS, so that one pass can cover many slots. This
-     * planned wait does not count towards the deadline. */
+    /* The planned wait of a dropped replica (purge_is_due) does not count towards the deadline. */
     if (slot->purged.state == PURGED_DROPPED) {
         uint64_t late_from_ms = slot->purged.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - late_from_ms), blocked_by);

@@ -1,21 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the key ranges that the purge of a slot must rewrite (purge.c), so that the cost of a purge depends on how
- * much was deleted, and not on the size of the slot. It takes the first of these that is certain to be enough:
+/* Finds the key ranges that the purge of a slot must rewrite. It takes the first of these that is certain to be enough:
  *
- *   1. for erasures: the pending deletes of their channels (erased_channels.c)
- *   2. the pending deletes of all channels
+ *   1. for erasures: the unpurged deletes of their channels (erased_channels.c)
+ *   2. the unpurged deletes of all channels
  *   3. all rows of the slot
  *
- * A delete is *pending* if it is not purged yet: its log index is above the slot's purged index. Another thread may
- * remove records from the delete log while these functions read it. So they check whether the delete log is complete
- * only after reading it. Thread: any. */
+ * Another thread may remove records from the delete log while these functions read it. So they check whether the delete
+ * log is complete only after reading it. Thread: any. */
 #include "node/erasure/purge_state.h"
 #include "store/jobs.h"
 
 enum {
     /* If a delete has more ranges than this, they are purged as one range, from its first to its last seq. */
     RECORD_RANGES_MAX = 16,
-    /* If the pending deletes of an erased channel have more ranges than this, the whole channel is searched. */
+    /* If the unpurged deletes of an erased channel have more ranges than this, the whole channel is searched. */
     CHANNEL_RANGES_MAX = 256
 };
 
@@ -35,7 +33,7 @@ static void add_record(slot_id slot, const struct row_delete_record *record, str
     }
 }
 
-/* Adds the key ranges of the pending deletes to `purge`: those of one channel, or of all channels if `channel` is
+/* Adds the key ranges of the unpurged deletes to `purge`: those of one channel, or of all channels if `channel` is
  * NULL. Returns false if some may be missing: there are `max` ranges or more, a record has no channel name, or the
  * delete log cannot be read. */
 static bool add_deletes(struct store *store, const struct purge_part *part, const struct channel *channel, uint32_t max,
@@ -48,8 +46,8 @@ static bool add_deletes(struct store *store, const struct purge_part *part, cons
     while (has_channel_name && weight < max && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
 
-        /* When a channel is removed together with its name, its records lose the name too. The keys of its messages are
-         * then unknown. The ranges of such a record are useless, but harmless. */
+        /* When a channel is forgotten, its records lose its name. The keys of its messages are then unknown. The ranges
+         * of such a record are useless, but harmless. */
         has_channel_name = record->channel.id.len > 0;
         uint64_t count_before = purge->ranges_count;
         add_record(part->slot, record, purge);
@@ -68,7 +66,7 @@ static bool has_marker_above(struct store *store, const struct purge_part *part,
     return store_get_purge_marker(store, part->slot, kind, &marker) != OK || marker.log_index > purged;
 }
 
-/* Whether each pending delete still has its record in the delete log. False if that cannot be read. */
+/* Whether each unpurged delete still has its record in the delete log. False if that cannot be read. */
 static bool has_all_records(struct msg *msg, const struct purge_part *part)
 {
     struct msg_slot_state state;
@@ -86,8 +84,8 @@ static bool has_unrecorded_rows(struct store *store, const struct purge_part *pa
 }
 
 /* Adds the old versions of rows that contain names, which can be personal data. Nothing records whose names these are,
- * so even a pass for erasures takes them all. They are therefore already purged up to erasures_through. Returns false
- * if a row cannot be read. */
+ * so even a pass for erasures takes them all. Since every earlier pass has done the same, only markers above the erased
+ * index count. Returns false if a row cannot be read. */
 static bool add_rows_with_names(struct store *store, const struct purge_part *part, struct store_purge *purge)
 {
     raft_index erased = part->before.erasures_through;
@@ -96,7 +94,7 @@ static bool add_rows_with_names(struct store *store, const struct purge_part *pa
     if (has_marker_above(store, part, STORE_SLOT_NAMES_REMOVED, erased))
         store_purge_add_names(purge, part->slot);
 
-    /* Former retention rules and legal holds, which are in the column family STORE_SLOTS. */
+    /* Former retention rules and legal holds, which are in the family STORE_SLOTS. */
     if (has_marker_above(store, part, STORE_SLOT_VALUES_REPLACED, erased))
         store_purge_add_family(purge, part->slot, STORE_SLOTS);
 
@@ -139,13 +137,13 @@ static void add_channels(struct store *store, struct msg *msg, const struct purg
 
     /* The loop above has found the deletes in the delete log. If a record was removed from that log before its delete
      * was purged, the loop has missed the delete, and its channel is unknown. Then rewrite each of the channels as a
-     * whole. This check comes last, because another thread can remove records during the loop. */
+     * whole. */
     if (!has_all_records(msg, part))
         for (uint32_t i = 0; i < channels->count; i++)
             store_purge_add_messages(purge, part->slot, channels->items[i], all_seqs);
 }
 
-/* Adds the pending deletes of the channels that the part's erasures cover. Returns false if the part should take all
+/* Adds the unpurged deletes of the channels that the part's erasures cover. Returns false if the part should take all
  * deletes instead: these channels are not known for certain, or no other channel has anything to purge. */
 static bool add_erasures(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                          struct store_purge *purge)
@@ -157,13 +155,12 @@ static bool add_erasures(struct store *store, struct msg *msg, const struct purg
         add_channels(store, msg, part, &channels, max, purge);
     erased_channels_done(&channels);
 
-    /* Another thread may meanwhile have removed rows that the search needed, so this check comes last. */
     return saves_work && erased_channels_are_complete(msg, part);
 }
 
 /* ---- all channels ----------------------------------------------------------------------------- */
 
-/* Adds the pending deletes of all channels, and expired dedup rows. Returns false if the ranges may not cover all
+/* Adds the unpurged deletes of all channels, and expired dedup rows. Returns false if the ranges may not cover all
  * deleted bytes. */
 static bool add_all_deletes(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                             struct store_purge *purge)
@@ -182,7 +179,6 @@ void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *par
 {
     bool covers_everything = add_rows_with_names(store, part, purge);
 
-    /* Prefer the channels of the erasures, and else take the pending deletes of all channels. */
     if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, purge))
         part->scope = PURGE_ALL;
     if (part->scope == PURGE_ALL)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The purge state of one slot, shared by the files of the purge. erasure.h says what each file does. Thread:
- * loop, unless a comment says otherwise. */
+/* The purge state of one slot, shared by the files of the purge.
+ * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_PURGE_STATE_H
 #define NODE_PURGE_STATE_H
 
@@ -15,12 +15,12 @@ enum purged_index_state {
     PURGED_DROPPED, /* they may have rows of a removed or replaced replica; a pass makes the state CURRENT again */
 };
 
-/* How far the slot is purged (purged_index.c). A replica is *dropped* if it was removed from this node, or replaced by
- * an older copy, while its rows may still be in the files. Both indexes are then 0. */
+/* The slot's purged and erased index (purged_index.c). A replica is *dropped* if it was removed from this node, or
+ * replaced by an older copy, while its rows may still be in the files. Both indexes are then 0. */
 struct purged_index {
     enum purged_index_state state;
-    raft_index deletes_through;  /* the purged index: all deletes up to this log index are purged */
-    raft_index erasures_through; /* the erased index: the erasures up to this one are. At least deletes_through */
+    raft_index deletes_through;  /* the purged index */
+    raft_index erasures_through; /* the erased index; at least deletes_through */
     uint64_t dropped_ms;         /* DROPPED: the monotonic time since which this process knows the state */
 };
 
@@ -51,10 +51,10 @@ struct purge_counts {
     raft_index counted_index, last_old_index;
 };
 
-/* An urgent pass purges the erasures, and the rows of dropped replicas. A routine pass purges all deletes. */
 enum pass_kind { PASS_URGENT, PASS_ROUTINE, PASS_KINDS };
 
-/* A pass's *part* for one slot: it purges the deletes of `scope` with a log index up to `target`. */
+/* A pass's *part* for one slot: it purges the deletes of `scope` up to its *target*, the log index that the slot had
+ * applied when the pass began. */
 struct purge_part {
     slot_id slot;
     struct purged_index before; /* when the pass began */
@@ -83,8 +83,8 @@ struct purge_slot *purge_slot_of(const struct group *group); /* does not load th
 bool purge_is_saving(const struct node *node, enum pass_kind kind);
 
 /* ---- purge_keys.c, erased_channels.c. Thread: any ---------------------------------------------- */
-/* Adds the key ranges of the part's deletes to `files`, the list of key ranges to purge. Adds the whole slot instead
- * if there are about `max` ranges or more. Sets part->scope to PURGE_ALL if the ranges cover all deletes. */
+/* Adds the key ranges of the part's deletes to table_purge. Adds the whole slot instead if there are about `max` ranges
+ * or more. Sets part->scope to PURGE_ALL if the ranges cover all deletes. */
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
                     struct store_purge *files);
 
@@ -95,9 +95,8 @@ struct erased_channels {
     struct map *names; /* owned; for erased_channels_has */
     struct arena arena;
 };
-/* Sets *ret to the channels that must be purged for the erasures in `part`, a range of one slot's log. Returns false if
- * the channels are not known for certain, or are more than `max`. The caller always frees *ret with
- * erased_channels_done. */
+/* Sets *ret to the channels that must be purged for the part's erasures. Returns false if the channels are not known
+ * for certain, or are more than `max`. The caller always frees *ret with erased_channels_done. */
 MUST_USE bool erased_channels_find(struct store *store, const struct purge_part *part, uint32_t max,
                                    struct erased_channels *ret);
 /* Whether the slot has kept all rows that refer to these channels and their deletes. Call it after the last read of
@@ -107,7 +106,7 @@ bool erased_channels_has(const struct erased_channels *channels, struct channel 
 void erased_channels_done(struct erased_channels *channels);
 
 /* ---- purged_index.c --------------------------------------------------------------------------- */
-/* Returns the slot's purged index, and reads it from the store at the first call. */
+/* Returns the slot's purged and erased index, and reads them from the store at the first call. */
 const struct purged_index *purged_index_load(struct group *group);
 /* Stores that a pass has purged the slot up to part->target, and that the files were clean at time_ms. The row goes
  * into the next write of the disk thread. */

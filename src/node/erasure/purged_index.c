@@ -1,12 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores and reports how far each slot is purged on this node. A slot has two log indexes for that, each with a time:
+/* Stores and reports how far each slot is purged on this node. The purged and the erased index are each stored with a
+ * time at which the files were clean. No file had a log entry up to the index then, either.
  *
- *   purged index   At that time, no file of this node had a message that was deleted up to this index.
- *   erased index   The same holds for each erasure up to this index, and for all earlier deletes in its channels.
- *
- * Nor did any file have a log entry up to either index. Each pass raises the erased index, and one that takes all
- * deletes of the slot raises both. Later events cannot make these statements false. So the indexes go back only when
- * the replica loses its rows: when the replica is removed, or replaced by an older copy. */
+ * The indexes go back only when the replica loses its rows: when it is removed, or replaced by an older copy. */
 #include "node/disk/disk.h"
 #include "node/erasure/purge_state.h"
 #include "node/health/fail.h"
@@ -17,7 +13,6 @@
  * pass stores the index 0, and a missing row reads as all zeros. */
 static const struct row_purge_marker DROPPED_ROW = {.log_index = 0, .time_ms = 1};
 
-/* Returns the state of a replica that is dropped at this moment: nothing of it counts as purged. */
 static struct purged_index dropped_state(const struct node *node)
 {
     return (struct purged_index){.state = PURGED_DROPPED, .dropped_ms = node->now_ms};
@@ -36,8 +31,7 @@ const struct purged_index *purged_index_load(struct group *group)
     if (err == OK)
         err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_ERASED, &erased_row);
 
-    /* When a replica is dropped, the special value DROPPED_ROW is stored as its purged index. Any other value is a real
-     * index. The erased index is at least the purged index, because purging all deletes includes the erasures. */
+    /* The erased index is at least the purged index, because purging all deletes includes the erasures. */
     if (purged_row.log_index == DROPPED_ROW.log_index && purged_row.time_ms == DROPPED_ROW.time_ms)
         *purged = dropped_state(group->node);
     else
@@ -60,7 +54,7 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
 {
     const struct purged_index *purged = &purge_slot_of(group)->purged;
     struct store_batch *batch = disk_write_batch(group->node);
-    const struct row_purge_marker row = {part->target, time_ms}; /* an index has the same row format as a marker */
+    const struct row_purge_marker row = {part->target, time_ms};
     assert(purged->state != PURGED_UNREAD);
     assert_in_tests(part->target >= purged->deletes_through);
 
@@ -106,8 +100,7 @@ void purge_on_replica_dropped(struct group *group)
     slot->parts[PASS_URGENT] = slot->parts[PASS_ROUTINE] = NULL;
     slot->counts = (struct purge_counts){0};
 
-    /* Make that outlast a restart: replace the stored purged index with the special value DROPPED_ROW, and remove the
-     * stored erased index. */
+    /* Make that outlast a restart. */
     store_put_purged(batch, group->slot, STORE_SLOT_PURGED, DROPPED_ROW);
     store_put_slot_value(batch, group->slot, STORE_SLOT_ERASED, BYTES_NONE);
 }
@@ -139,8 +132,8 @@ static raft_index highest_purged_index(struct group *group)
 }
 
 /* An install discards rows and log entries of this replica. Their bytes stay in the files, and no delete refers to
- * them. This function stores markers, so that they are purged all the same. The install brings the slot's state at log
- * index `index`. */
+ * them. This function stores purge markers, so that they are purged all the same. The install brings the slot's state
+ * at log index `index`. */
 static void put_install_markers(struct group *group, raft_index index, bool is_full)
 {
     /* The discarded bytes count as gone once the slot is purged up to the markers' index. That is normally the
@@ -151,8 +144,6 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
     raft_index min_index = has_unapplied ? group->applied + 1 : group->applied;
     raft_index marker_index = MAX(index, min_index);
 
-    /* The kind of a marker tells the purge which rows were discarded. A full install discards all rows (REPLACED). A
-     * delta can discard expired dedup rows (EXPIRED), and rows with names of users (NAMES_REMOVED). */
     if (is_full) {
         purge_put_marker(group, STORE_SLOT_REPLACED, marker_index);
     } else {

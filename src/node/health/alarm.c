@@ -2,8 +2,6 @@
 /* Keeps this node's alarms, at most one of each kind. An alarm is *raised* while its count is above 0, and *active*
  * while its cause exists.
  *
- * alarm_raise reports an event, and counts each occurrence. alarm_hold reports a lasting condition, which counts once.
- *
  * Normally an alarm ends with its cause. But a disk or memory fault must stay visible after the node has repaired its
  * data. Such kinds are *kept* (is_kept). After an event of a kept kind, the alarm is saved to disk (is_saved). It stays
  * raised, even across restarts, until an operator clears it.
@@ -65,13 +63,13 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
     int len = vsnprintf(alarm->detail, sizeof(alarm->detail), format, args);
     assert(len >= 0);
     for (char *at = alarm->detail; *at != '\0'; at++)
-        if ((unsigned char)*at < 0x20 || *at == 0x7f) /* a control character */
+        if ((unsigned char)*at < 0x20 || *at == 0x7f)
             *at = ' ';
     utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* truncation may have split a character */
 }
 
-/* Raises the alarm, and sets its detail. An event (is_event) is counted each time, and a condition only when it begins.
- * An event of a kept kind must survive a restart, so the alarm is marked for the next alarm_save. */
+/* Raises the alarm, and sets its detail. An event (is_event) is counted each time, and a condition only when it
+ * begins. */
 static void raise_event_or_condition(struct node *node, enum node_alarm_kind kind, bool is_event, const char *format,
                                      va_list args)
 {
@@ -150,9 +148,7 @@ void node_set_stale_credentials(struct node *node, const char *detail)
         alarm_hold(node, NODE_ALARM_STALE_CREDENTIALS, "%s", detail);
 }
 
-/* Adds to the alarm `diverged` the slots whose replicas differ now: this node's replica has wrong rows
- * (is_diverged), or this node leads and no majority of the replicas agrees (is_undecided). The alarm is active if
- * there are any. */
+/* Adds to the alarm `diverged` the slots whose replicas differ now. The alarm is active if there are any. */
 static void add_diverged_slots(const struct node *node, struct node_alarm *alarm)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -181,11 +177,7 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
             continue;
 
         /* A kept alarm reports a past event, and so is normally not active. Three kinds are active while their cause
-         * lasts:
-         * - DIVERGED: the replicas of a slot still differ.
-         * - CLUSTER_REPLACED: a restore from a backup has left two clusters, and this node has stopped so that only one
-         *   serves. The other cluster is still serving.
-         * - CORRUPT: a database file is still damaged. */
+         * lasts. */
         if (kinds[kind].is_kept)
             alarm.active = false;
         if (kind == NODE_ALARM_DIVERGED)
@@ -270,7 +262,6 @@ static bool restore_line(struct node *node, const char *line)
     if (fields != 4 || detail_at == 0 || count == 0)
         return false;
 
-    /* Only the kinds that are kept can have been saved. */
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         struct node_alarm *alarm = &node->alarms->list[kind];
         if (strcmp(kinds[kind].slug, slug) == 0 && kinds[kind].is_kept) {

@@ -5,8 +5,6 @@
 #include "node/health/fail.h"
 #include "node/state/node_state.h"
 
-/* The four mute_* functions replace the send functions of a failed node. They send nothing, and report that the send
- * has failed. */
 static bool mute_send(void *arg, node_id to, enum node_priority priority, const struct raft_packet *packet)
 {
     (void)arg, (void)to, (void)priority, (void)packet;
@@ -31,7 +29,6 @@ static bool mute_frame(void *arg, node_id to, uint8_t kind, struct bytes body)
     return false;
 }
 
-/* Makes the node unable to send. */
 static void node_mute(struct node_world *world)
 {
     world->send = mute_send;

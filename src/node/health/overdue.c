@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the most overdue item of each kind of background work (overdue.h). stats.c publishes the result for
- * /metrics.
- *
- * An item is overdue once it has been due for longer than its kind allows. */
+/* Finds the most overdue item of each kind of background work. */
 #include "node/health/overdue.h"
 
 #include <stddef.h>
@@ -19,7 +16,6 @@ static const int64_t allowed_ms[NODE_WORKS] = {
 
 void owed_set(struct owed *owed, uint64_t now_ms, const char *blocked_by)
 {
-    /* If nothing was due so far, the wait begins now. A change of the reason does not restart it. */
     if (owed->blocked_by == NULL)
         owed->since_ms = (int64_t)now_ms;
     owed->blocked_by = blocked_by;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The background task that checks whether all replicas have the same data, for one slot or all slots
- * (node_start_check). It asks each slot's leader to do the check (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a
- * time. A slot without a leader is tried up to NODE_CHECK_TRIES times. At the end every slot has a result: "ok",
- * "diverged", or "unchecked" with a reason.
+/* The job that checks whether all replicas have the same data, for one slot or all slots (node_start_check). It asks
+ * each slot's leader to do the check (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot without a
+ * leader is tried up to NODE_CHECK_TRIES times. At the end every slot has a result: "ok", "diverged", or "unchecked"
+ * with a reason.
  *
  * A node also starts this job periodically, when it leads a slot that has not been checked for check_interval_ms.
  * Each replica remembers its last check, so a change of leader skips no slot. The periodic job also includes the
@@ -51,7 +51,6 @@ struct check_jobs {
 static const char *const result_slugs[] = {
     [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
 
-/* Called when the checker's call has ended. The next turn processes the result (process_result). */
 static void checker_answered(struct node_call *call, void *arg)
 {
     struct slot_checker *checker = arg;
@@ -63,7 +62,6 @@ static void checker_answered(struct node_call *call, void *arg)
     checker->node->world.wake(checker->node->world.arg);
 }
 
-/* Starts the CHECK call for the checker's slot, or repeats it. checker_answered is called when it ends. */
 static void start_check_call(struct node *node, struct slot_checker *checker)
 {
     assert(checker->has_slot && !checker->is_call_pending);
@@ -116,7 +114,6 @@ static void report_result(struct node *node, const struct check_job *job, struct
     }
 }
 
-/* Returns whether a CHECK call that has ended with err may succeed if it is repeated. */
 static bool is_worth_a_retry(enum err err)
 {
     if (err == OK || err == ERR_STOPPING)
@@ -136,7 +133,7 @@ static void process_result(struct node *node, struct check_job *job, struct slot
     }
 
     report_result(node, job, checker);
-    free(checker->call.admin); /* the replicas' answers, if the call has succeeded */
+    free(checker->call.admin);
     checker->has_slot = false;
     job->done_count++;
     jobs_set_progress(node->job_table, job->id, job->done_count);
@@ -144,7 +141,6 @@ static void process_result(struct node *node, struct check_job *job, struct slot
 
 /* ---- the job --------------------------------------------------------------------------------- */
 
-/* Returns whether this node leads the slot, and has not checked it for at least for_ms. */
 static bool leads_slot_unchecked_for(const struct group *group, uint64_t for_ms)
 {
     if (group->role != RAFT_LEADER)
@@ -158,8 +154,6 @@ static bool assign_next_slot(struct node *node, struct check_job *job, struct sl
     while (job->next_slot < job->end_slot) {
         slot_id slot = job->next_slot++;
 
-        /* A periodic job takes only the slots that this node leads, and whose interval is at least half over. The
-         * others count as done for its progress. */
         if (job->is_periodic && !leads_slot_unchecked_for(&node->groups[slot], node->options.check_interval_ms / 2)) {
             job->done_count++;
             jobs_set_progress(node->job_table, job->id, job->done_count);
@@ -187,14 +181,13 @@ static void continue_checker(struct node *node, struct check_job *job, struct sl
     /* A checker with a slot and no pending call either waits for a retry (retry_at_ms is set) or has a new result. */
     bool has_result = checker->has_slot && checker->retry_at_ms == 0;
     if (has_result)
-        process_result(node, job, checker); /* either sets retry_at_ms or clears has_slot */
+        process_result(node, job, checker);
 
     if (is_cancelled) {
         checker->has_slot = false;
         return;
     }
 
-    /* A checker that still has its slot waits for a retry. */
     if (checker->has_slot) {
         if (checker->retry_at_ms <= node->now_ms) {
             checker->retry_at_ms = 0;
@@ -226,7 +219,6 @@ static void start_queued_job(struct node *node)
     char id[NODE_JOB_ID_BYTES];
     int64_t slot = JOBS_NO_SLOT;
 
-    /* Whoever queues a check sets must_poll_queue. */
     if (!atomic_exchange(&checks->must_poll_queue, false))
         return;
 
@@ -273,8 +265,6 @@ void check_job_turn(struct node *node)
     checks->job = NULL;
 }
 
-/* Called once a second. Queues the periodic job if this node leads a slot that has not been checked for
- * check_interval_ms. */
 static void queue_periodic(struct node *node)
 {
     struct check_jobs *checks = node->check_jobs;
@@ -285,7 +275,7 @@ static void queue_periodic(struct node *node)
         checks->interval_ms = interval_ms;
         checks->earliest_job_ms = 0;
     }
-    if (interval_ms == 0) /* periodic checks are turned off */
+    if (interval_ms == 0)
         return;
 
     /* Wait at least min_gap_ms before the first job, and between two jobs. Slots become due at different times, so
@@ -296,7 +286,6 @@ static void queue_periodic(struct node *node)
     if (node->now_ms < checks->earliest_job_ms)
         return;
 
-    /* Queue nothing while a check is running, or while the node is shutting down. */
     if (checks->job != NULL || atomic_load_explicit(&node->draining, memory_order_relaxed))
         return;
 
@@ -313,13 +302,13 @@ static void queue_periodic(struct node *node)
                             /* total */ node->groups_count, node_time_ms(node), id, /* why */ NULL);
     if (err == OK) {
         checks->is_queued_job_periodic = true;
-        atomic_store(&checks->must_poll_queue, true); /* check_job_turn then starts the job */
+        atomic_store(&checks->must_poll_queue, true);
     }
 }
 
 void check_job_each_second(struct node *node)
 {
-    node->check_jobs->has_work = true; /* a retry may be due */
+    node->check_jobs->has_work = true;
     queue_periodic(node);
 }
 

@@ -8,7 +8,7 @@ struct check_jobs;
 
 struct check_jobs *check_jobs_new(void);
 void check_jobs_free(struct check_jobs *checks); /* all calls of the job must have ended */
-void check_job_turn(struct node *node);          /* for the event loop: starts or continues the job */
+void check_job_turn(struct node *node);          /* each turn: starts or continues the job */
 void check_job_each_second(struct node *node);   /* each second: queues the periodic job when it is due */
 
 #endif

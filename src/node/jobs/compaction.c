@@ -87,8 +87,6 @@ static void continue_job(struct node *node)
     }
 }
 
-/* Called on the node's event loop after compact_family_run. Reports the family's sizes and continues with the next
- * family, or ends the job if the compaction has failed. */
 static void compact_family_done(struct node_background_task *work)
 {
     struct node *node = work->node;
@@ -117,7 +115,6 @@ static void compact_family_done(struct node_background_task *work)
     continue_job(node);
 }
 
-/* Called instead of compact_family_done if the node stops first. */
 static void compact_family_abandoned(struct node_background_task *work)
 {
     work->node->compaction->is_in_background = false;
@@ -136,7 +133,6 @@ void compaction_turn(struct node *node)
     if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job_id, &target))
         return;
 
-    /* The job's target is the family to compact, or STORE_FAMILIES for all. */
     int family = (int)target;
     bool is_all = family == STORE_FAMILIES;
     compaction->is_running = true;
@@ -176,7 +172,7 @@ static enum err find_family(const char *name, int *ret, struct why *why)
 
 enum err node_start_compaction(struct node *node, const char *family, char *ret_id, struct why *why)
 {
-    int target; /* an enum store_family, or STORE_FAMILIES for all */
+    int target;
     enum err err = find_family(family, &target, why);
     if (err != OK)
         return err;
@@ -187,7 +183,7 @@ enum err node_start_compaction(struct node *node, const char *family, char *ret_
     err = jobs_add(node->job_table, NODE_JOB_COMPACTION, target, families_count, node_time_ms(node), ret_id, why);
     if (err == OK) {
         atomic_store(&node->compaction->may_be_queued, true);
-        node->world.wake(node->world.arg); /* the event loop then calls compaction_turn */
+        node->world.wake(node->world.arg);
     }
     return err;
 }

@@ -8,6 +8,6 @@ struct compaction;
 
 struct compaction *compaction_new(void);
 void compaction_free(struct compaction *compaction); /* the background thread must be idle */
-void compaction_turn(struct node *node);             /* each turn of the event loop: starts a queued job */
+void compaction_turn(struct node *node);             /* each turn: starts a queued job */
 
 #endif

@@ -9,10 +9,9 @@
  * scan skips the channels that are under a legal hold. If the last scan of a state has left work undone for that
  * reason, the job ends with the result "held".
  *
- * The node runs one step at a time. The slots are served in rotation. Within a slot the operators, who have started the
- * jobs, take turns, each with its oldest job. A scan skips damaged rows, and its job does not end until they are
- * repaired. All progress is kept in memory: a new leader reads the running jobs from the store, and begins each again,
- * but finds only what is left. */
+ * The node runs one step at a time. A scan skips damaged rows, and its job does not end until they are repaired. All
+ * progress is kept in memory: a new leader reads the running jobs from the store, and begins each again, but finds only
+ * what is left. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -186,7 +185,7 @@ static void job_free(struct delete_jobs_work *work, struct running_job *job)
         work->lookup.job = NULL;
     list_remove(&job->link);
     free((void *)job->id.data);
-    intern_drop(&work->users, job->users); /* jobs share one copy of the same names */
+    intern_drop(&work->users, job->users);
     free((void *)job->scan.next_channel.id.data);
     free((void *)job->end_after.from_uid.data);
     free((void *)job->end_after.channel_id.data);
@@ -276,7 +275,6 @@ static bool propose(struct group *group, struct command *command)
 
 /* ---- the lookups: *_run runs on a background thread, and *_done on the loop -------------------- */
 
-/* Reads the running jobs of the slot from the store. */
 static enum err list_jobs_run(const struct group *group, struct lookup *lookup)
 {
     lookup->listed = (struct msg_delete_jobs){0};
@@ -417,8 +415,8 @@ static void propose_deletes(struct group *group, const struct lookup *lookup)
     }
 }
 
-/* The second half of a step, on the loop: proposes the deletes for the messages that find_messages_run has found,
- * and advances the scan. If a whole scan has found nothing to delete, the job enters its next state. */
+/* Proposes the deletes that a step has found, and advances the scan. If a whole scan has found nothing to delete, the
+ * job enters its next state. */
 static void find_messages_done(struct group *group, struct lookup *lookup)
 {
     struct running_job *job = lookup->job;
@@ -516,12 +514,10 @@ static void propose_forgets(struct group *group, const struct lookup *lookup)
     }
 }
 
-/* Proposes the FORGET commands that a background thread (find_channels_run) has prepared for empty channels. Runs on
- * the loop.
+/* Proposes a step's share of the FORGET commands in lookup->plan.
  *
- * lookup->plan lists the commands. A long list takes several steps, and this step proposes the commands before
- * plan->step_end. The scan goes on to further channels only when the list is used up. If a whole scan has found
- * nothing to forget, the job enters its next state. */
+ * The scan goes on to further channels only when the plan is used up. If a whole scan has found nothing to forget, the
+ * job enters its next state. */
 static void find_channels_done(struct group *group, struct lookup *lookup)
 {
     struct running_job *job = lookup->job;
@@ -590,9 +586,8 @@ enum lookup_outcome {
     LOOKUP_FAILED,          /* stops the node */
 };
 
-/* Decides whether the result of a finished lookup can be used. The lookup may have failed, or the slot may have changed
- * while it ran. There are two kinds of lookups: a listing reads the slot's running jobs from the store, and a search
- * finds the next messages or channels that lookup->job must remove. */
+/* There are two kinds of lookups: a listing reads the slot's running jobs from the store, and a search finds the next
+ * messages or channels that lookup->job must remove. */
 static enum lookup_outcome outcome_of(const struct group *group, const struct lookup *lookup)
 {
     bool is_listing = lookup->kind == LOOKUP_LIST_JOBS;
@@ -603,11 +598,9 @@ static enum lookup_outcome outcome_of(const struct group *group, const struct lo
         return LOOKUP_SLOT_UNREADABLE;
 
     if (lookup->err == ERR_CORRUPT)
-        /* A damaged row delays only the lookup's job. If the lookup has no job, it delays the whole slot. */
         return lookup->job != NULL ? LOOKUP_JOB_DAMAGED : LOOKUP_SLOT_UNREADABLE;
 
-    /* A search begins by reading its job from the store. ERR_NOT_FOUND means that the job has ended, which is no
-     * failure. */
+    /* A search begins by reading its job from the store. */
     bool is_job_gone = !is_listing && lookup->err == ERR_NOT_FOUND;
     if (lookup->err != OK && !is_job_gone)
         return LOOKUP_FAILED;
@@ -615,14 +608,11 @@ static enum lookup_outcome outcome_of(const struct group *group, const struct lo
     if (group->role != RAFT_LEADER || group->term != lookup->term)
         return LOOKUP_OLD_TERM;
 
-    /* If the job was freed during the search, job_free has cleared lookup->job. */
     if (!is_listing && lookup->job == NULL)
         return LOOKUP_OBSOLETE;
     return is_job_gone ? LOOKUP_JOB_GONE : LOOKUP_USABLE;
 }
 
-/* Called on the loop when the background thread has finished a lookup. Uses the lookup's result, unless the lookup has
- * failed, or its job or this node's leadership has ended meanwhile. */
 static void lookup_done(struct node_background_task *background)
 {
     struct lookup *lookup = CONTAINER_OF(background, struct lookup, background);
@@ -657,7 +647,7 @@ static void lookup_done(struct node_background_task *background)
         break;
     }
 
-    node->delete_jobs->may_have_work = true; /* the next turn may start another lookup */
+    node->delete_jobs->may_have_work = true;
     lookup_clear(background);
 }
 
@@ -673,8 +663,7 @@ static void start_lookup(struct group *group, struct lookup *lookup, enum lookup
     background_submit(group->node, &lookup->background);
 }
 
-/* Begins a step of the job: starts the lookup that finds its next messages or channels, from where the scan has got to.
- * The job covers only what was written before its BEGIN, at job->begin_index. */
+/* Begins a step of the job, from where the scan has got to. */
 static void start_step(struct group *group, struct lookup *lookup, struct running_job *job)
 {
     assert(group->applied >= led_slot_of(group)->last_proposed_index); /* else it would find the same messages again */
@@ -723,7 +712,6 @@ static bool share_a_user(struct bytes these, struct bytes those)
     struct bytes one, other;
     bool has_both = selection_next_user(&these, &one) && selection_next_user(&those, &other);
 
-    /* As in a merge, always advance the list whose name is smaller. The loop ends at a match, or when a list ends. */
     while (has_both && !bytes_is_equal(one, other))
         if (bytes_compare(one, other) < 0)
             has_both = selection_next_user(&these, &one);
@@ -760,8 +748,8 @@ static enum err propose_end(struct group *group, const struct running_job *job)
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 
-/* Proposes the END of the slot's jobs that have nothing left to do. Many ENDs at once would delay the clients' writes,
- * so each slot may have only an equal share of ENDS_MAX in flight. */
+/* Proposes the END of the slot's jobs that have nothing left to do. Each slot may have only an equal share of ENDS_MAX
+ * in flight. */
 static void end_clean_jobs(struct group *group, const struct lookup *lookup)
 {
     struct led_slot *slot = led_slot_of(group);
@@ -774,7 +762,6 @@ static void end_clean_jobs(struct group *group, const struct lookup *lookup)
     if (must_list_jobs(group) || is_listing || !may_propose(group))
         return;
 
-    /* If the limit stops this loop, has_deferred_ends requests another call for the remaining jobs. */
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
         struct running_job *job = job_at(at);
         if (ending_count == ending_max) {
@@ -796,9 +783,8 @@ static void end_clean_jobs(struct group *group, const struct lookup *lookup)
 
 /* ---- entry points ------------------------------------------------------------------------------ */
 
-/* Returns the job that makes the slot's next step, or NULL. Operators take turns, in the order of the hashes of
- * their names, each with its oldest job. So the backlog of one operator does not hold up the jobs of another. A job
- * that waits for the repair of damaged rows is skipped. */
+/* Returns the job that makes the slot's next step, or NULL. Operators take turns, in the order of the hashes of their
+ * names, each with its oldest job. A job that waits for the repair of damaged rows is skipped. */
 static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_ms)
 {
     struct running_job *ret = NULL;
@@ -878,8 +864,7 @@ void delete_jobs_turn(struct node *node)
 
     work->may_have_work = serve_next_slot(node, work);
 
-    /* Finished jobs are ended in batches, so that their ENDs share one write of the log. A batch is due about once a
-     * second (is_end_batch_due), or as soon as no slot has other work. */
+    /* A batch of ENDs is due about once a second, or as soon as no slot has other work. */
     if (work->is_end_batch_due || !work->may_have_work)
         for (uint32_t i = 0; i < node->groups_count; i++)
             end_clean_jobs(&node->groups[i], &work->lookup);
@@ -899,7 +884,6 @@ static const char *blocker_of(const struct group *group, const struct running_jo
     return group->is_undecided ? "undecided" : NULL;
 }
 
-/* Reports the age of each job in the list to *ret, which keeps the most overdue job. */
 static void offer_overdue(const struct group *group, const struct list *jobs, struct node_metrics *ret)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next) {
@@ -989,8 +973,6 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
 
     arena_init(&work->lookup.arena);
 
-    /* Delete jobs share the worker of catch-up. `.forget` has nothing to do with forgetting channels: it is called
-     * instead of `.done` if the node stops first. */
     work->lookup.background = (struct node_background_task){
         .worker = NODE_BACKGROUND_CATCHUP, .run = lookup_run, .done = lookup_done, .forget = lookup_clear};
     return work;

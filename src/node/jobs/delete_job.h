@@ -8,18 +8,16 @@
 
 struct group;
 
-/* Creates a node's state for running delete jobs. `slots` is the number of slots. */
 struct delete_jobs_work *delete_jobs_new(uint32_t slots);
 
-/* Frees a node's state for running delete jobs, and the jobs in it. `slots` is the number of slots. No lookup may be
- * queued or running. */
+/* No lookup may be queued or running. */
 void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots);
 /* Call it once a second: makes the next turn check all slots for work. */
 void delete_jobs_each_second(struct node *node);
 /* Reports the running jobs of a slot that this node leads to *ret, which keeps the most overdue one. */
 void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret);
-/* Drives the delete jobs. Call it in each turn of the event loop. It starts the next background search for something
- * to delete, and proposes the END command of finished jobs. */
+/* Drives the delete jobs. Call it in each turn. It starts the next background search for something to delete, and
+ * proposes the END command of finished jobs. */
 void delete_jobs_turn(struct node *node);
 /* Keeps the leader's lists of running jobs up to date. Call it when a DELETE_JOB command, which begins or ends a
  * job, was applied at `index`. encoded is the command, or NULL if it is no longer in memory. */

@@ -49,8 +49,8 @@ static void text_field(struct codec *codec, const char **text)
     }
 }
 
-/* Writes or reads one item of a job. Every item has its outcome as a text, in `result`. A consistency check also uses
- * slot and node. A compaction uses family and the two sizes. */
+/* Every item has its outcome as a text, in `result`. A check also uses slot and node. A compaction uses family and the
+ * two sizes. */
 static void item_fields(struct codec *codec, struct node_job_item *item)
 {
     codec_u32(codec, &item->slot, SLOTS_MAX - 1);
@@ -62,7 +62,7 @@ static void item_fields(struct codec *codec, struct node_job_item *item)
     CODEC_NUMBERS(codec, &item->before_bytes, &item->after_bytes);
 }
 
-/* Writes or reads a job without its items. The slot can be -1 (all slots), and is sent as an unsigned number. */
+/* The slot can be -1 (all slots), and is sent as an unsigned number. */
 static void summary_fields(struct codec *codec, struct node_job *job)
 {
     codec_string(codec, job->id, sizeof(job->id));
@@ -71,7 +71,7 @@ static void summary_fields(struct codec *codec, struct node_job *job)
     CODEC_NUMBERS(codec, (uint64_t *)&job->slot, &job->created_ms, &job->started_ms, &job->ended_ms, &job->eta_ms);
     codec_u32(codec, &job->progress, NODE_JOB_PROGRESS_MAX);
     codec_string(codec, job->text, sizeof(job->text));
-    codec_u32(codec, &job->items_left_out, UINT32_MAX); /* the number of items beyond NODE_JOB_ITEMS_MAX */
+    codec_u32(codec, &job->items_left_out, UINT32_MAX);
 }
 
 static void job_fields(struct codec *codec, struct node_job *job)
@@ -122,12 +122,10 @@ static void alarm_fields(struct codec *codec, struct node_alarm *alarm)
     codec_string(codec, alarm->detail, sizeof(alarm->detail));
 }
 
-/* Writes or reads how late one kind of background work is: by how many ms, in which slot, and what it waits for. */
 static void overdue_fields(struct codec *codec, struct node_overdue *overdue)
 {
     codec_u64(codec, &overdue->ms, UINT64_MAX);
 
-    /* If nothing is overdue, the other fields are left out. */
     if (overdue->ms == 0)
         return;
 
@@ -141,8 +139,6 @@ static void overdue_fields(struct codec *codec, struct node_overdue *overdue)
     codec_check(codec, overdue->blocked_by != NULL);
 }
 
-/* Writes or reads a node's report. It ends with one entry for each kind of background work (NODE_WORKS), which says
- * how late that work is. */
 static void report_fields(struct codec *codec, struct node_report *report)
 {
     codec_fixed(codec, report->public_key, sizeof(report->public_key));

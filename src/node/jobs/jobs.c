@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of a node's jobs (jobs.h). A job is *open* while it is queued or running. Its progress is counted in parts,
- * such as slots.
+/* The table of a node's jobs. A job is *open* while it is queued or running. Its progress is counted in parts, such as
+ * slots.
  *
  * The table is an array of at most NODE_JOBS_MAX jobs, oldest first, under one lock. The static functions expect
  * that their caller holds the lock. When the array is full, a new job replaces the oldest job that has ended. */
@@ -273,7 +273,6 @@ uint32_t jobs_list(struct jobs *jobs, uint64_t wall_now_ms, struct arena *arena,
     uint32_t count = jobs->count;
     *ret = arena_alloc(arena, count * sizeof(struct node_job));
 
-    /* The list has the newest job first, unlike the table. */
     for (uint32_t i = 0; i < count; i++) {
         struct node_job *job = &(*ret)[count - 1 - i];
         fill_view(&jobs->records[i], wall_now_ms, job);

@@ -36,13 +36,11 @@ static struct report *find_report(struct membership *membership, node_id id)
     return NULL;
 }
 
-/* Whether the report is recent enough to count. */
 static bool is_fresh(const struct node *node, const struct report *report)
 {
     return report->heard_ms != 0 && node->now_ms - report->heard_ms < FRESH_MS;
 }
 
-/* Returns the REPORT_ bits that this node reports for the slot. */
 static uint8_t local_report_bits(const struct group *group)
 {
     if (group->role != RAFT_LEADER)
@@ -92,8 +90,7 @@ static void set_reported_leader(struct group *group, node_id id)
     group_mark_stats_stale(group);
 }
 
-/* After a change of the member table, the leader of slot 0 must find out when all slots are settled. This function
- * stores the table's revision in settled_revision of each slot whose leader reports it as settled.
+/* Stores the table's revision in settled_revision of each slot whose leader reports it as settled.
  *
  * A node sets REPORT_SETTLED only for the slots that it leads, so look at this node and at the reports of all others. A
  * report counts only if it is recent and based on the current table. */
@@ -160,7 +157,6 @@ static void store_report(struct node *node, struct report *report, struct bytes 
     }
 }
 
-/* Called when an announcement was answered, or has failed. Stores the receiver's report, and frees the announcement. */
 static void announcement_done(struct node_call *call, void *arg)
 {
     struct announcement *announcement = arg;
@@ -172,7 +168,7 @@ static void announcement_done(struct node_call *call, void *arg)
     if (peer != NULL && call->err != OK)
         notes_of(node, peer)->needs_table = true;
 
-    assert(report != NULL); /* reports are never removed */
+    assert(report != NULL);
     assert(report->is_pending);
     report->is_pending = false;
     if (call->err == OK && call->answer != NULL)
@@ -279,13 +275,11 @@ static void relay_table_as_non_leader(struct node *node)
         node_id id = node->peers[i].member.id;
         struct peer_notes *notes = &node->membership->notes[i];
 
-        /* needs_table is set when the table changes, when the peer connects, and when an announcement to it fails. */
         if (!notes->needs_table || !is_other_and_up(node, id))
             continue;
         struct report *report = ensure_report(node, id);
 
-        /* `report` is the peer's last answer. is_pending means that the peer has yet to answer an announcement, which
-         * may have carried an older table. Leave needs_table set, to try again later. */
+        /* A pending announcement may have carried an older table. Leave needs_table set, to try again later. */
         if (report->is_pending)
             continue;
         notes->needs_table = false;

@@ -4,15 +4,14 @@
  *   - balance_each_second: each second, a node transfers a few of the slots that it leads
  *   - node_plan_leaders: an operator asks for a plan for all slots
  *
- * A slot moves only to a node that leads at least two slots fewer, so no move is ever reversed.
+ * The leadership of a slot moves only to a node that leads at least two slots fewer, so no move is ever reversed.
  *
  * A node transfers slots only to peers that can lead at once: they have been up for a while, are near the end of the
  * log, and have free disk space. Such a peer can still lose its election, for example because it cannot reach a
  * majority, and the slot accepts no writes meanwhile. After such a failure the peer is offered only one slot, after
  * a delay that doubles each time.
  *
- * A *move* transfers the leadership of one slot; no data moves. The planning functions identify a node by its index in
- * plan->nodes. */
+ * The planning functions identify a node by its index in plan->nodes. */
 #include "node/members/balance.h"
 
 #include "node/disk/disk.h"
@@ -71,7 +70,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
 
         struct node_leader_count *from = &plan->nodes[slots[best_slot].leader];
         struct node_leader_count *to = &plan->nodes[best_to];
-        assert(from->after >= to->after + 2); /* so no later move reverses this one */
+        assert(from->after >= to->after + 2);
         assert(capacity[best_to] > 0);
         plan->moves[plan->moves_count++] =
             (struct node_leader_move){.slot = best_slot, .from = from->node, .to = to->node};
@@ -115,7 +114,6 @@ void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, s
 
 /* ---- automatic balancing: loop --------------------------------------------------------------- */
 
-/* Whether the delay after a failed transfer to the peer is over. */
 static bool is_backoff_over(const struct node *node, const struct peer_notes *notes)
 {
     return notes->transfer_failed_ms == 0 || node->now_ms - notes->transfer_failed_ms >= notes->transfer_backoff_ms;
@@ -166,7 +164,6 @@ static void check_transfer_results(struct node *node)
     }
 }
 
-/* Whether the peer was heard from recently, and has been up without a break for UP_MS. */
 static bool is_steadily_up(const struct node *node, const struct peer *peer)
 {
     if (peer->is_link_broken || peer->contact_ms == 0 || peer->up_ms == 0)
@@ -226,12 +223,11 @@ bool balance_hand_over(struct group *group, node_id to)
     if (raft_transfer(group->raft, to) != OK)
         return false; /* the callers try again in a second */
 
-    membership_of(group)->handed_to = to; /* check_transfer_results will look whether that node has taken over */
-    group_mark_dirty(group);              /* so that Raft's packets are sent */
+    membership_of(group)->handed_to = to;
+    group_mark_dirty(group);
     return true;
 }
 
-/* Starts the leadership transfer of a planned move, and logs it. */
 static void start_move(struct node *node, const struct node_leader_move *move)
 {
     if (!balance_hand_over(&node->groups[move->slot], move->to))

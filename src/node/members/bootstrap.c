@@ -1,19 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates a cluster, or joins one. A cluster is created exactly once: one node makes its random identity
- * (wire/identity.h), and every other node receives it. Until then a node is blank: it does not vote, store entries
- * or answer reads. The ids that it uses for itself and for other nodes are provisional.
+/* Creates a cluster, or joins one (../README.md, "How a cluster begins"). The ids that a blank node uses for itself and
+ * for other nodes are provisional.
  *
- *   - A node that is the only one in 'cluster.members' creates a cluster at its first start.
- *   - Of several blank nodes, the one whose name sorts first creates the cluster, when it is connected to all of
- *     'cluster.members' and each of them is blank. It stores these nodes, with their incarnations, as the first member
- *     table (revision 0). They are the *founders*. That table also gives the first Raft configuration of each slot.
- *   - Every other blank node waits until a node of a cluster has accepted its connection, and receives identity, first
- *     table and current table from that node (announce.c). It looks up its id in the table by name.
+ * The nodes that create a cluster together are its *founders*. They are stored, with their incarnations, as the first
+ * member table (revision 0), which also gives the first Raft configuration of each slot. A blank node that is invited
+ * (announce.c) looks up its id in the table by name.
  *
- * Nodes that lost their disks therefore cannot create a second cluster. A node in 'cluster.members' that still has data
- * prevents that: if it is reachable, it is not blank, and otherwise not all nodes are connected. A member outside that
- * list prevents a second cluster as soon as it connects (grow.c). An interrupted creation can continue, because any
- * node of the cluster can send the identity to the others. */
+ * Nodes that lost their disks cannot create a second cluster. A node in 'cluster.members' that still has data prevents
+ * that: if it is reachable, it is not blank, and otherwise not all nodes are connected. A member outside that list
+ * prevents a second cluster as soon as it connects (grow.c). */
 #include <stdio.h>
 #include <string.h>
 
@@ -97,9 +92,9 @@ static enum err save_membership(struct node *node, const struct cluster_identity
     return err == ERR_DISK_FULL ? OK : err;
 }
 
-/* Makes this blank node the member `id` of a new or existing cluster, and restarts the node's Raft groups. Blocks
- * the event loop until the disk has synced, which is harmless because a blank node has no other work. Moves the
- * contents out of *first (the cluster's first member table) and *table (its current one). An error stops the node. */
+/* Makes this blank node the member `id` of a new or existing cluster, and restarts the node's Raft groups. Blocks the
+ * loop until the disk has synced, which is harmless because a blank node has no other work. Moves the contents out of
+ * *first (the cluster's first member table) and *table (its current one). An error stops the node. */
 static void join_cluster(struct node *node, node_id id, const struct cluster_identity *identity, struct members *first,
                          struct members *table)
 {
@@ -136,17 +131,14 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     node->world.set_identity(node->world.arg, identity);
     table_set(node, table);
 
-    /* If this node takes the place of a member with its name that has lost its disk, tell the operator. */
     replace_alarm_if_replacing(node);
 }
 
-/* Returns the identity for a new cluster: a random id, and the current time. */
 static struct cluster_identity new_identity(const struct node *node)
 {
     struct cluster_identity ret = {.began_ms = node_time_ms(node)};
     for (size_t i = 0; i < sizeof(ret.id); i += sizeof(uint64_t)) {
-        /* With the option trusts_founders, which tests use, all nodes must make the same identity without
-         * connecting. */
+        /* With options.trusts_founders, which tests use, all nodes must make the same identity without connecting. */
         uint64_t random = node->options.trusts_founders ? 1 : node->world.random_u64(node->world.arg);
         memcpy(ret.id + i, &random, sizeof(random));
     }
@@ -293,8 +285,6 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool blocke
 {
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, blocking_id);
-    /* ERR_NEW_DIRECTORY means that a peer has refused this node, because the peer knows this node's name with another
-     * data directory. */
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->directory_refusal_text);
     } else if (node->membership->growth.inbound_name[0] != 0 && !blocker_has_data) {
@@ -303,7 +293,7 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool blocke
                        "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
                        "begins. To give up that data, stop its nodes and restart this one",
                        node->membership->growth.inbound_name);
-    } else if (peer == NULL) { /* no node blocks */
+    } else if (peer == NULL) {
         (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
     } else if (blocker_has_data) {
         (void)snprintf(text, sizeof(text),
@@ -341,8 +331,7 @@ void bootstrap_tick(struct node *node)
         return;
     }
 
-    /* No cluster has invited this node. The node whose name sorts first creates a cluster, once all the others are
-     * connected and blank.
+    /* No cluster has invited this node, so it may have to create one.
      *
      * But this node may be blank only because it has lost its disk, and must then not create a second cluster. There
      * are two signs of that. A node with data has connected to this node. Or this node refuses all requests, for

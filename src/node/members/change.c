@@ -29,7 +29,6 @@ node_id change_choose_id(const struct members *table, node_id wanted)
     return id;
 }
 
-/* Whether the member is neither leaving nor removed. */
 static bool is_staying(const struct members_row *row)
 {
     return row->state == MEMBERS_ACTIVE || row->state == MEMBERS_DRAINING;
@@ -55,7 +54,6 @@ static const struct members_row *find_namesake(const struct members *table, cons
     return strcmp(row->name, change->name) == 0 ? row : NULL;
 }
 
-/* Whether the text is a decimal number from 1 to 65535. */
 static bool is_port(const char *text)
 {
     unsigned port = 0;
@@ -153,7 +151,6 @@ static enum err add_row(struct members *table, struct node_member_change *change
     return OK;
 }
 
-/* Starts the removal of member `id`: marks it as leaving. */
 static enum err set_leaving(struct members *table, node_id id, struct why *why)
 {
     struct members_row *row = members_find(table, id);
@@ -183,7 +180,6 @@ static enum err add_member(const struct node *node, struct node_member_change *c
     return OK;
 }
 
-/* Marks the member as draining, so that its slots move to other nodes. */
 static enum err drain(struct members_row *row, struct why *why)
 {
     if (row->state == MEMBERS_DRAINING) {
@@ -194,7 +190,6 @@ static enum err drain(struct members_row *row, struct why *why)
     return OK;
 }
 
-/* Makes a draining member active again, so that it gets slots. */
 static enum err undrain(struct members_row *row, struct why *why)
 {
     if (row->state == MEMBERS_ACTIVE)
@@ -269,7 +264,6 @@ bool change_update_row(const struct node *node, struct members_row *row)
            strcmp(old.http_address, row->http_address) != 0 || strcmp(old.zone, row->zone) != 0;
 }
 
-/* Updates the row of each live member with what that node has reported about itself. Returns whether a row changed. */
 static bool copy_reports_to_rows(const struct node *node, struct members *table)
 {
     bool has_changed = false;
@@ -577,7 +571,6 @@ static enum err check_no_running_operation(const struct node *node, const struct
 
 /* ---- making the next table ------------------------------------------------------------------- */
 
-/* Sets *next to a copy of the current table, with the next revision. */
 static void copy_as_next_revision(const struct node *node, struct members *next)
 {
     members_copy(&node->membership->table, next);
@@ -605,7 +598,7 @@ static enum err apply_to_members(const struct node *node, struct node_member_cha
         if (change->replica_count != 0)
             next->replica_count = change->replica_count;
         break;
-    case NODE_MEMBER_CHANGE_KINDS: /* the number of kinds */
+    case NODE_MEMBER_CHANGE_KINDS:
         break;
     }
     return OK;
@@ -655,7 +648,6 @@ static enum err apply_change(const struct node *node, struct node_member_change 
     if (!has_active_member(next))
         return why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
 
-    /* Cancelling an operation and finalizing an upgrade need no new replica sets, and are not operations themselves. */
     bool starts_operation = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
     if (!starts_operation)
         return OK;
@@ -684,8 +676,6 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     if (err != OK)
         return err;
 
-    /* Refuse the change if a slot would lack a majority of replicas that are up, if too few nodes would be up to
-     * agree on the cluster time, or if an earlier change must finish first. */
     if (takes_replicas_away(table, change, next)) {
         err = check_quorums(node, table, next, why);
         if (err != OK)
@@ -821,7 +811,6 @@ void member_change(struct group *group, struct node_call *call)
     struct node *node = group->node;
     struct node_member_change change;
 
-    /* `group` is slot 0. */
     if (route_to_leader(group, call))
         return;
     if (!placement_read_change(blob_bytes(call->command), &change)) {
@@ -852,9 +841,7 @@ void member_change(struct group *group, struct node_call *call)
         return;
     }
 
-    /* A call that adds a node passes through this function twice. The first time, probe_start keeps the call, and
-     * connects to the new address to check which node listens there (probe.c). After the answer, this function runs
-     * again with the same call, and probe_start returns false. */
+    /* A call that adds a node passes through this function twice: before its probe, and after it. */
     bool awaits_probe = change.what == NODE_MEMBER_ADD && probe_start(node, call, &change);
     if (!awaits_probe)
         propose_and_answer(group, call, &change, &next);
@@ -1005,7 +992,6 @@ void change_each_second(struct node *node)
     struct members next = {0};
     copy_as_next_revision(node, &next);
 
-    /* The initial table is a special case: it is replaced only when all members have connected. */
     bool is_initial = node->membership->table.revision == 0;
     bool should_propose = is_initial ? make_first_revision(node, &next) : record_reports_and_progress(node, &next);
     if (should_propose)

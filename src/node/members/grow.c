@@ -7,9 +7,8 @@
  * those that are there, and continues to probe until it has added the last one. Every node has the alarm missing_nodes
  * while slots lack copies because listed nodes are not added.
  *
- * A node that believes it is alone may have an old or empty data directory, while its real cluster runs elsewhere.
- * So after a start it serves nothing until it has probed the listed nodes, and unknown members have had time to
- * connect to it. It reacts to the nodes that it finds as follows:
+ * A node that believes it is alone reacts to the nodes that it finds as follows (../README.md, "A cluster of one
+ * node"):
  *
  *   - A node of the same cluster that is missing from the table proves that this data directory is old, because only
  *     this node could have added the other node. This node then refuses all requests.
@@ -20,14 +19,11 @@
  *     cluster.
  *   - If a restore has made one cluster from the other, restored.c decides.
  *
- * A refusal outlasts a restart only if a probe has found the other node, because the operator has chosen that address.
- * Anyone can connect and claim to be such a node. So an inbound connection counts only for INBOUND_VALID_MS. A real
- * member keeps connecting for as long as it runs.
+ * A refusal outlasts a restart only if a probe has found the other node. An inbound connection counts only for
+ * INBOUND_VALID_MS.
  *
- * A node of an unrelated cluster cannot stop a cluster of several nodes. The exception is its first
- * start: the listed nodes may all have lost their disks, while members that were added later still have data. Those
- * members connect within seconds. A blank node to which such a member has connected begins no cluster (bootstrap.c).
- * If the cluster has already begun, the node raises other_cluster.
+ * A node of an unrelated cluster cannot stop a cluster of several nodes. The exception is its first start: the listed
+ * nodes may all have lost their disks, while members that were added later still have data (node_peer_inbound).
  *
  * A listed node is *missing* if the member table has never had its name. It is *addable* if it is also blank and lists
  * this node too. A *round* probes each missing node once. A *dispute* is the time in which this node refuses writes
@@ -61,7 +57,6 @@ static uint32_t next_missing(const struct node *node, uint32_t at)
     return at;
 }
 
-/* Whether this node is the only member of a cluster. */
 static bool is_alone(const struct node *node)
 {
     return table_count_live(&node->membership->table) == 1 && !members_is_blank(node);
@@ -190,7 +185,6 @@ static void match_dispute_to_alarm(struct node *node)
         members_set_notice(node, is_disputed ? text : "");
 }
 
-/* Clears the alarm other_cluster, so that the node accepts writes again. */
 static void end_dispute(struct node *node)
 {
     node->membership->growth.disputed_name[0] = 0;
@@ -241,9 +235,8 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
                    name, cluster_identity_text(theirs).text, cluster_identity_text(ours).text);
     }
 
-    /* A probe goes to an address that the operator has configured, so its answer is trusted: alarm_raise saves the
-     * alarm across restarts. An inbound connection can be from anyone, so alarm_hold keeps the alarm only in memory,
-     * and grow_tick ends the alarm when the other node stops connecting. */
+    /* Only alarm_raise saves the alarm across restarts. After alarm_hold, grow_tick ends it when the other node stops
+     * connecting. */
     if (is_probed)
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
     else
@@ -307,7 +300,6 @@ void node_peer_inbound(struct node *node, node_id from, const char *name, const 
         growth->inbound_identity = *identity;
     }
 
-    /* That node has data, which may show that this node has the wrong data directory. */
     handle_node_with_data(node, from, name, identity, /* is_probed */ false);
     if (cluster_identity_is_relative(&membership->identity, identity))
         restored_inbound_relative(node, name);
@@ -343,8 +335,6 @@ static void dispute_if_inbound_is_foreign(struct node *node)
  * records the obstacle. The answer can also begin or end a dispute, or make this node give way to a relative. */
 static bool handle_probe_answer(struct node *node, const struct node_member *member, const struct node_found *found)
 {
-    /* The probed node belongs to a relative of this cluster, so it cannot be added. restored.c decides which of the two
-     * clusters continues. */
     if (found->is_answered && cluster_identity_is_relative(&found->identity, node_identity(node))) {
         restored_found_relative(node, member, &found->identity, found->standing);
         (void)snprintf(node->membership->growth.obstacle, NODE_NOTICE_MAX_BYTES,
@@ -354,7 +344,6 @@ static bool handle_probe_answer(struct node *node, const struct node_member *mem
 
     struct why why = {0};
 
-    /* Check that a blank node with the expected name has answered. */
     enum err err = probe_check(node, member->name, member->address, found, &why);
     if (err != OK) {
         report_obstacle(node, why.text);
@@ -441,9 +430,9 @@ static bool start_round(struct node *node)
     if (!may_grow || !is_any_missing)
         return false;
 
-    bool is_round_running = growth->probe_number != 0; /* the number of the unanswered probe, or 0 */
+    bool is_round_running = growth->probe_number != 0;
     if (!is_round_running) {
-        growth->are_all_addable = true; /* until a probe shows otherwise */
+        growth->are_all_addable = true;
         probe_listed_node(node, first_index);
     }
     return growth->probe_number != 0;
@@ -460,12 +449,10 @@ enum err grow_rejection(const struct node *node)
     return is_in_doubt ? ERR_STARTING : OK;
 }
 
-/* This node believes that it is the only member, but has met another node of its cluster: the unknown member. Only this
- * node could have added that member. So this node may be running on an old copy of its data directory, from before the
- * addition.
+/* Called at each tick while there is an unknown member, which suggests that this data directory is old.
  *
- * Called at each tick to check that suspicion. Returns true if the directory must be treated as old. Returns false if
- * the suspicion is gone, or cannot be decided yet. */
+ * Returns true if the directory must be treated as old. Returns false if the suspicion is gone, or cannot be decided
+ * yet. */
 static bool detect_old_directory(struct node *node)
 {
     struct unknown_member *unknown_member = &node->membership->growth.unknown_member;
@@ -501,9 +488,8 @@ static bool detect_old_directory(struct node *node)
         return true;
     }
 
-    /* The log is applied, and the table still lacks the member. So the data directory is old. If a probe has found the
-     * member at a configured address, store the refusal, so that it outlasts a restart. If the member has only
-     * connected to this node, store nothing: anyone can connect and claim to be a member. */
+    /* The log is applied, and the table still lacks the member. So the data directory is old. Store that only if a
+     * probe has found the member. */
     (void)snprintf(text, sizeof(text),
                    "node %u is a member of this cluster, but the data directory of this node "
                    "is from a time before that",
@@ -571,7 +557,6 @@ void grow_tick(struct node *node)
     if (growth->inbound_name[0] != 0 && !members_is_blank(node))
         dispute_if_inbound_is_foreign(node);
 
-    /* While seems_old_directory is set, rejection_update below makes the node refuse all requests. */
     if (growth->unknown_member.id != 0)
         growth->seems_old_directory = detect_old_directory(node);
     else

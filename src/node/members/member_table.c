@@ -20,7 +20,6 @@ enum { LOG_EVERY_MS = 30000 };
 
 /* ---- reading and storing --------------------------------------------------------------------- */
 
-/* Decodes what table_put has written. */
 static enum err decode_stored(struct bytes bytes, struct members *ret, struct why *why)
 {
     struct reader reader = reader_of(bytes);
@@ -194,14 +193,12 @@ static uint32_t count_slots(const struct members *table, const struct members_ro
     return ret;
 }
 
-/* Copies what the table says about a member into its peer. */
 static void copy_row_to_peer(const struct node *node, const struct members_row *row, struct peer *peer)
 {
     const struct members *table = &node->membership->table;
     peer->member.id = row->id;
     memcpy(peer->member.name, row->name, NAME_SIZE);
 
-    /* An address in 'cluster.members' overrides the one in the row. */
     copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
 
     /* The HTTP address in the table may be out of date. So this node takes its own from its options, and a peer that
@@ -259,7 +256,7 @@ static void publish_peers(struct node *node, const struct peer *peers, uint32_t 
     }
     node->published_cluster = membership->identity;
     node->published_replica_count = table->replica_count;
-    node->published_unadded_count = grow_count_missing(node); /* in 'cluster.members', but not yet in the table */
+    node->published_unadded_count = grow_count_missing(node);
     node->published_level = table->feature_level;
     mutex_unlock(&node->view_lock);
 }
@@ -271,7 +268,7 @@ void table_update_peers(struct node *node)
     const struct members *table = &membership->table;
 
     struct peer *peers = alloc_array(NODE_MEMBERS_MAX, sizeof(*peers));
-    struct peer_notes notes[NODE_MEMBERS_MAX] = {0}; /* notes[i] is this module's own state for peers[i] */
+    struct peer_notes notes[NODE_MEMBERS_MAX] = {0};
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < table->rows_count; i++) {
@@ -312,10 +309,8 @@ static void adapt_to_table(struct node *node)
     table_update_peers(node);
     rejection_update(node);
 
-    /* Tell the network layer to connect to the live members, and to refuse all other nodes. */
     node->world.set_members(node->world.arg, table);
 
-    /* The table may assign the slots differently. Let each group find out whether this node holds its slot. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         members_config_changed(&node->groups[i]);
         group_mark_stats_stale(&node->groups[i]);
@@ -323,7 +318,7 @@ static void adapt_to_table(struct node *node)
 
     if (self != NULL && self->state == MEMBERS_REMOVED)
         rejection_set_removed(node, "the member table says so");
-    node->is_publish_due = true; /* other threads need a new copy of the node's state */
+    node->is_publish_due = true;
 }
 
 /* Refuses a table with a higher feature level than this build's, because the cluster may then use commands that this
@@ -405,7 +400,6 @@ void table_adopt(struct node *node, struct members *table)
         return;
     }
 
-    /* The node stores its own copy, because it may have no replica of slot 0. */
     log_info("node", "member table changed", "revision=%" PRIu64, table->revision);
     table_put(disk_write_batch(node), table);
     disk_want_sync(node);
@@ -422,9 +416,7 @@ static bool should_reread_table(const struct node *node)
     return !is_current && replica_is_complete(group);
 }
 
-/* Reads the stored table and discards it. That brings it into the store's cache, so that table_refresh can then read it
- * without blocking the event loop on the disk. Errors are ignored, because table_refresh gets them too. Thread: the
- * loop or a read thread (see reads_are_ready) */
+/* Prefetches the stored table, for table_refresh. Thread: the loop or a read thread */
 static void prefetch_table(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;
@@ -460,9 +452,7 @@ void table_tick(struct node *node)
     if (!should_reread_table(node))
         return;
 
-    /* Reading from the disk would block the event loop. So if the table is not cached, reads_are_ready has
-     * prefetch_table load it in the background, and returns false until that is done; a later tick then tries again.
-     * Only the first read after startup does not wait for that. */
+    /* The first read after startup does not wait for a prefetch. */
     bool is_first_read = !membership->has_read_table;
     if (is_first_read || reads_are_ready(&membership->table_gate, &node->groups[0], prefetch_table, /* arg */ 0))
         table_refresh(node);
@@ -519,7 +509,6 @@ bool node_has_peers(struct store *store, bool otherwise)
     struct cluster_identity identity;
     struct why why = {0};
 
-    /* bootstrap_read gives revision 0 of the table, and load_newest replaces it if a later one is stored. */
     bool is_read = bootstrap_read(store, &identity, &table, &why) == OK && load_newest(store, &table, &why) == OK;
     uint32_t live = table_count_live(&table);
     members_done(&table);

@@ -11,16 +11,11 @@ enum err members_boot(struct node *node, struct why *why)
     struct membership *membership = alloc_zero(sizeof(*membership));
     node->membership = membership;
 
-    /* src/node/calls is a lower layer, and so may call members_may_be_former_replica only through a pointer. */
     node->may_be_former_replica = members_may_be_former_replica;
     membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
 
     /* bootstrap_boot reads which cluster this node belongs to, if any. table_boot needs that to set up the member
-     * table.
-     *
-     * An earlier run may have recorded that this node must refuse requests, for example because the node was removed
-     * from the cluster. restored_boot and rejection_boot read such records, so that a restart does not end the
-     * refusal. */
+     * table. */
     enum err err = bootstrap_boot(node, why);
     if (err == OK)
         err = table_boot(node, why);
@@ -50,8 +45,6 @@ void members_start(struct node *node)
     bool must_wait_for_peers = could_serve_old_data && node->options.listen[0] != '\0';
     node->membership->growth.is_startup_wait_over = !must_wait_for_peers;
 
-    /* Decide whether this node refuses requests for now, and whether it must first look for its old cluster because
-     * it was restored from a backup. Tell the operator if it replaces a member that has lost its disk. */
     rejection_update(node);
     restored_start(node);
     replace_alarm_if_replacing(node);
@@ -89,7 +82,6 @@ static void track_stuck_operation(struct node *node)
     bool is_stuck = is_moving && settled_count == membership->previous_settled_count;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
-    /* The metrics show "moving" as the cause of the delay. */
     owed_set(&membership->stuck_operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
     membership->previous_settled_count = settled_count;
 }
@@ -111,7 +103,7 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->stuck_operation, node->now_ms);
 
         /* Report by how much the purge of a stale replica is late. The value is negative while there is still time. */
-        bool is_stale = slot->stale.blocked_by != NULL; /* the cause of the delay, set by removal_each_second */
+        bool is_stale = slot->stale.blocked_by != NULL;
         if (is_stale) {
             int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;
             overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, due_for_ms, slot->stale.blocked_by);

@@ -1,15 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster membership: which nodes belong to the cluster, and which nodes hold a replica of each slot.
+/* Cluster membership: which nodes belong to the cluster, and which nodes hold a replica of each slot (ARCHITECTURE.md,
+ * "Nodes come and go").
  *
- *   - The member table (wire/members.h) says which nodes should hold each slot. It is part of slot 0's state, and
- *     changes only by commands in that slot's log (change.c). The leader of slot 0 announces the table to all nodes
- *     (announce.c).
- *   - A slot's Raft configuration says which nodes hold the slot now. The slot's leader changes the configuration
- *     step by step until it matches the table (reconfigure.c).
- *   - A node removes its replica of a slot that has moved to other nodes (remove_replica.c).
- *   - A node that returns with an empty data directory becomes a new member under its old name (replace.c).
- *
- * The next step is always computed from the table and the configuration, so any leader can continue after a crash.
  * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_MEMBERS_H
 #define NODE_MEMBERS_H
@@ -31,9 +23,7 @@ void members_start(struct node *node);
 void members_free(struct node *node);
 /* Called in the turn that takes the command of a client, before the disk gets its log entry. */
 void members_note_write(struct node *node);
-/* Runs the work that is due at each tick of the Raft timers. */
 void members_tick(struct node *node);
-/* Runs the work that is due once a second. */
 void members_each_second(struct node *node);
 /* Adds to the metrics in *ret the work that is late: a stuck change of the members, and the removal of replicas. */
 void members_get_overdue(const struct node *node, struct node_metrics *ret);

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tracks operations, such as adding a node. An operation changes the member table, and is done when all slots are
- * settled.
+ * settled. It is identified by the revision of the table that began it.
  *
  * The last operation is recorded in the table itself, so it survives restarts and changes of leader. Until the
  * operation ends, the table also keeps the values that were replaced, so that a cancel can restore them. For earlier
- * operations, the table keeps only their state and times.
- *
- * An operation is identified by the revision of the table that began it, and the API shows it as the job
- * 'members-REVISION'. `from` is the table before a change, and `next` the table that is being built. */
+ * operations, the table keeps only their state and times. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -77,7 +74,7 @@ void operation_start(const struct members *from, struct members *next, const str
     assert(change->what != NODE_MEMBER_CANCEL);
 
     archive_last_operation(from, next);
-    members_operation_clear(&next->operation); /* frees its old values */
+    members_operation_clear(&next->operation);
 
     next->operation = (struct members_operation){.state = MEMBERS_OPERATION_RUNNING,
                                                  .what = (uint8_t)change->what,
@@ -93,7 +90,6 @@ void operation_start(const struct members *from, struct members *next, const str
     record_moves(from, next);
 }
 
-/* Frees the old values that the operation has recorded for a cancel. */
 static void free_old_values(struct members_operation *operation)
 {
     assert(operation->state != MEMBERS_OPERATION_RUNNING); /* a cancel would need the old values */
@@ -195,7 +191,6 @@ static void restore_rows(struct members *next)
         if (!members_is_live(row))
             continue;
 
-        /* record_rows gives the state 0 to a node that was no member before the operation. */
         bool was_added = was->state == 0;
         row->state = was_added ? MEMBERS_LEAVING : was->state;
     }

@@ -87,7 +87,6 @@ static void remove_from_replica_set(struct planner *planner, struct members_repl
     }
 }
 
-/* Inserts the id, and keeps the ids in ascending order. */
 static void insert_id(struct members_replica_set *replica_set, node_id id)
 {
     assert(replica_set->count < RAFT_MEMBERS_MAX);
@@ -97,7 +96,6 @@ static void insert_id(struct members_replica_set *replica_set, node_id id)
     replica_set->ids[at] = id;
 }
 
-/* Adds a holder to the replica set, and raises its load. */
 static void add_to_replica_set(struct planner *planner, struct members_replica_set *replica_set, node_id id)
 {
     insert_id(replica_set, id);
@@ -277,7 +275,6 @@ static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t par
  * there is no chain, or if a move fails. The moves before that one are kept. */
 static bool move_by_chain(struct planner *planner, uint32_t first)
 {
-    /* In the chain, holder parent[k] gives a slot to holder k. find_chain returns `first` if it finds no chain. */
     uint32_t parent[MEMBERS_LIVE_MAX] = {0};
     uint32_t last = find_chain(planner, first, parent);
     if (last == first)

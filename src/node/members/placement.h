@@ -16,14 +16,12 @@ struct placement_down {
     uint32_t count;
     node_id ids[NODE_MEMBERS_MAX];
 };
-/* Whether `down` lists the node. */
 bool placement_is_down(const struct placement_down *down, node_id id);
 /* Assigns slot_count slots to nodes in the table, moving as few replicas as possible. The nodes in `down` are the first
  * to lose a replica, and the last to get one. Returns false if no node can hold slots. */
 bool placement_plan_around(struct members *table, uint32_t slot_count, const struct placement_down *down);
 /* Gives all slots of node `from` to node `to`, which must have no slots yet. */
 void placement_substitute(struct members *table, node_id from, node_id to);
-/* Whether the two sets have the same nodes. */
 bool placement_is_equal(const struct members_replica_set *a, const struct members_replica_set *b);
 
 /* ---- placement_codec.c: the bodies of membership calls --------------------------------------- */

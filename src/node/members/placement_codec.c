@@ -19,7 +19,6 @@ static_assert((int)NODE_PLACED_LEAVING == (int)MEMBERS_LEAVING && (int)NODE_PLAC
 
 /* ---- changes ------------------------------------------------------------------------------------- */
 
-/* Writes or reads an operator's request to change the members. change->what is the kind of change. */
 static void change_fields(struct codec *codec, struct node_member_change *change)
 {
     uint8_t what = (uint8_t)change->what;
@@ -61,7 +60,6 @@ bool placement_read_change(struct bytes bytes, struct node_member_change *ret)
 
 /* ---- placements: from the tables of members -------------------------------------------------------- */
 
-/* Counts the slots that the table assigns to the node. */
 static uint32_t count_slots(const struct members *table, node_id id)
 {
     uint32_t ret = 0;

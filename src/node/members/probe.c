@@ -15,7 +15,6 @@ bool probe_start(struct node *node, struct node_call *call, const struct node_me
     if (call->priv.is_probed)
         return false;
 
-    /* The call waits under the number of the probe, by which node_found finds it. */
     uint64_t number = ++node->membership->probes_count;
     if (!node->world.probe(node->world.arg, number, change->address))
         return false;
@@ -48,7 +47,6 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
                        found->name, address, name);
     }
 
-    /* `speaks` is false if the two nodes have no protocol version in common. */
     if (!found->speaks || found->feature_level < level) {
         return why_set(why, ERR_CONFLICT,
                        "node %s supports feature level %u%s, and the cluster uses level %u: start it with "
@@ -82,10 +80,9 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     struct node_member_change change;
     struct why why = {0};
 
-    /* The answer arrives between two turns of the event loop, so the time of the last turn is out of date. */
+    /* The answer arrives between two turns of the loop, so the time of the last turn is out of date. */
     node->now_ms = node_now_us(node) / 1000;
 
-    /* Wake the event loop, so that its next turn carries out any work that the code below queues. */
     node->world.wake(node->world.arg);
 
     if (grow_handle_probe(node, number, found) || replace_handle_probe(node, number, found))

@@ -24,11 +24,8 @@ static bool is_joining(const struct node *node)
     return !is_member || operation_is_adding(table, node->options.id);
 }
 
-/* Returns whether this node is *superseded*, and if so, tells the operator in the response to /readyz.
- *
- * When a server starts with an empty data directory, the cluster adds it as a new member with the same name: the
- * *successor* of the old member. If the server is then started with its old directory again, it runs as the old,
- * superseded member. Meanwhile the successor is down, and its slots lack a replica. */
+/* Returns whether this node is *superseded*: it runs with the old data directory of a member that a successor
+ * (replace.c) has replaced. If so, tells the operator in the response to /readyz. */
 static bool report_if_superseded(struct node *node)
 {
     const struct members *table = &node->membership->table;
@@ -175,8 +172,6 @@ struct node_readiness members_readiness(struct node *node)
 {
     struct membership *membership = node->membership;
 
-    /* A node that was up to date at the last tick gets the higher limit, STALE_TICKS, so that the result does not
-     * change back and forth. */
     uint64_t max_age_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
 
     /* is_joining stands for any node that is not a full member. That includes a superseded node. */

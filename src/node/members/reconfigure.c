@@ -4,21 +4,19 @@
  *
  *   1. It adds new nodes as learners. They are brought up to date by log or install. From then on the slot keeps the
  *      records of deletes that they need.
- *   2. When all of them have caught up, the voters become those of the table; a change of several
- *      voters goes through a joint configuration. A majority of the new voters must be up and near
- *      the end of the log, so a slot never depends on incomplete replicas.
+ *   2. When all of them have caught up, the voters become those of the table; a change of several voters goes through a
+ *      joint configuration. A majority of the new voters must be up and near the end of the log, so a slot never
+ *      depends on replicas that lag.
  *
  * A voter with damaged rows cannot lead. If no new voter can, the leader stays a voter until one of them is repaired.
  * If the damaged voter is one of two, it becomes a learner during the repair, because it acknowledges no entries while
  * its rows are replaced.
  *
- * The next step follows from the table and the configuration alone, so a new leader continues where the last one
- * stopped. A node begins no move while it counts MOVES_MAX moves among the lower-numbered slots that it leads.
- * Higher-numbered slots are not counted, so more than MOVES_MAX slots can move at a time. A node that is draining or
- * leaving the cluster transfers its leaderships.
+ * A node begins no move while it counts MOVES_MAX moves among the lower-numbered slots that it leads. Higher-numbered
+ * slots are not counted, so more than MOVES_MAX slots can move at a time. A node that is draining or leaving the
+ * cluster transfers its leaderships.
  *
- * A *move* begins when a learner is added, and counts while that learner is up. A replica is *complete* if it is up,
- * and has stored and applied nearly the whole log. */
+ * A *move* begins when a learner is added, and counts while that learner is up. */
 #include <string.h>
 
 #include "node/members/state.h"
@@ -27,10 +25,9 @@
 
 enum {
     MOVES_MAX = 4,    /* a move does not begin while this many lower-numbered slots are moving */
-    MOVE_LAG_MAX = 64 /* a peer that lacks more entries is not complete */
+    MOVE_LAG_MAX = 64 /* a peer that lacks more entries has not caught up */
 };
 
-/* Inserts id into a sorted list, unless the list has it already or is full. */
 static void add_id(node_id *ids, uint8_t *count, node_id id)
 {
     if (*count == RAFT_MEMBERS_MAX || wire_ids_have(ids, *count, id))
@@ -49,8 +46,8 @@ static bool has_recorded_incarnation(const struct node *node, node_id id)
     return row != NULL && row->incarnation != 0;
 }
 
-/* Whether the replica on node `id` is complete. `status` is that of this node, which leads the slot, and whose own
- * replica always is complete. */
+/* Whether the replica on node `id` has caught up: it is up, and has stored and applied nearly the whole log. `status`
+ * is that of this node, which leads the slot, and whose own replica always counts. */
 static bool is_complete(const struct group *group, const struct raft_status *status, node_id id)
 {
     if (id == status->self)
@@ -71,7 +68,6 @@ static bool is_complete(const struct group *group, const struct raft_status *sta
     return has_stored && has_applied;
 }
 
-/* Whether node `id` has told this leader that its rows are damaged. */
 static bool is_damaged(const struct raft_status *status, node_id id)
 {
     const struct raft_progress_status *peer = group_find_progress(status, id);
@@ -106,7 +102,6 @@ static bool is_any_learner_up(const struct group *group, const struct raft_confi
     return false;
 }
 
-/* Whether `target` has a learner that `config` lacks. */
 static bool has_new_learner(const struct raft_config *config, const struct raft_config *target)
 {
     for (uint8_t i = 0; i < target->learners_count; i++)
@@ -139,8 +134,6 @@ static uint32_t make_learner_config(const struct group *group, const struct raft
     for (uint8_t i = 0; i < group->replica_set.count; i++) {
         node_id id = group->replica_set.ids[i];
 
-        /* A damaged node acknowledges no entries during its repair. If it is one of only two voters, nothing could be
-         * committed. So this leader becomes the only voter, and that node becomes a learner below. */
         if (must_give_up_vote(status, id)) {
             ret->voters[0] = status->self;
             ret->voters[1] = 0; /* clears the unused element */
@@ -199,7 +192,7 @@ static bool plan_next_step(const struct group *group, const struct raft_status *
         return true;
 
     /* Step 2: the nodes of the replica set become the voters. Wait until all new ones are ready to vote, and a majority
-     * of them are complete. */
+     * of them have caught up. */
     uint32_t complete_count = 0;
     for (uint8_t i = 0; i < replica_set->count; i++)
         complete_count += is_complete(group, status, replica_set->ids[i]);
@@ -219,13 +212,7 @@ static bool may_change_config(const struct group *group, const struct raft_statu
     return is_established && !is_changing && group->replica_set.count > 0;
 }
 
-/* Asserts that the leader may safely propose the configuration `next`. For each node that becomes a voter:
- * - The member table must assign the slot to the node (group->replica_set).
- * - The table must have the node's incarnation. Otherwise another data directory could vote under the node's id.
- * - The node's replica must be complete.
- *
- * If any node becomes a voter, a majority of the voters in `next` must be complete too, so that the slot can go on
- * committing entries. */
+/* Asserts that the leader may safely propose the configuration `next`. */
 static void assert_is_safe(const struct group *group, const struct raft_status *status, const struct raft_config *next)
 {
     const struct raft_config *config = &status->config;
@@ -286,8 +273,6 @@ static void transfer_leadership(struct group *group, const struct raft_status *s
     for (uint32_t i = 0; i < status->peers_count; i++) {
         const struct raft_progress_status *peer = &status->peers[i];
 
-        /* can_lead: Raft would accept the peer as leader, and its replica is complete. should_lead: the peer is not
-         * draining or leaving itself, and no transfer to it has failed lately. */
         bool can_lead = peer->may_lead && is_complete(group, status, peer->peer);
         bool should_lead = table_may_lead(group->node, peer->peer) && balance_may_hand_over_to(group->node, peer->peer);
         if (!can_lead || !should_lead)
@@ -301,8 +286,8 @@ static void transfer_leadership(struct group *group, const struct raft_status *s
         (void)balance_hand_over(group, best);
 }
 
-/* Updates group->reliance, which says how much the slot depends on this node, its leader. While a slot grows from one
- * replica to several, the leader is the only voter. It also has the only copy until a learner is complete. */
+/* Updates group->reliance on the slot's leader. While a slot grows from one replica to several, the leader is the only
+ * voter. It also has the only copy until a learner has caught up. */
 static void update_reliance(struct group *group, const struct raft_status *status)
 {
     bool has_only_copy = group_is_only_voter(group);
@@ -315,7 +300,6 @@ static void update_reliance(struct group *group, const struct raft_status *statu
     if (group_is_only_voter(group) && has_other_replicas)
         group->reliance = has_only_copy ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
 
-    /* is_uncopyable says that the only copy is too damaged to be sent. That ends when there is another copy. */
     group->is_uncopyable &= has_only_copy;
 }
 

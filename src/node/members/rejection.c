@@ -30,8 +30,6 @@ static enum err find_rejection(const struct node *node)
     if (membership->has_old_directory)
         return ERR_OLD_DIRECTORY;
 
-    /* A backup was restored, and the original and the restored cluster have met. They must not both serve, so this node
-     * has stopped serving until an operator chooses one of them (restored.c). */
     if (membership->restored.is_stopped)
         return ERR_REPLACED;
 
@@ -40,8 +38,6 @@ static enum err find_rejection(const struct node *node)
         if (membership->notes[i].refuses_our_directory)
             return ERR_NEW_DIRECTORY;
 
-    /* A node that seems to be the only member may have an old directory, from before its cluster grew. grow.c checks
-     * that after the start. It returns ERR_STARTING during the check, and then ERR_OLD_DIRECTORY or OK. */
     return grow_rejection(node);
 }
 
@@ -131,9 +127,7 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
     /* Whichever side has refused, the peer may have lost its disk. replace.c finds that out with a probe. */
     notes_of(node, peer)->needs_probe = true;
 
-    /* `err` says what is wrong with the node that was refused. If this node has refused the peer, only record for
-     * replace.c whether the peer came with a new directory. In the other branches the peer has refused this node, which
-     * may then have to reject all requests. */
+    /* `err` says what is wrong with the node that was refused. */
     if (!is_by_peer)
         notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
     else if (err == ERR_REMOVED)

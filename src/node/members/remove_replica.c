@@ -66,7 +66,6 @@ static bool is_removable(const struct group *group)
     return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group);
 }
 
-/* Sets how far the removal of the replica has come: not begun, confirmed once, or due. */
 static void set_removal(struct group *group, enum removal removal)
 {
     struct slot_membership *slot = membership_of(group);
@@ -80,7 +79,6 @@ static void set_removal(struct group *group, enum removal removal)
 
 /* ---- asking the leader ----------------------------------------------------------------------- */
 
-/* A call that asks the slot's leader whether this replica may be removed. */
 struct question {
     struct node_call call;
     struct group *group;
@@ -146,12 +144,10 @@ static void handle_answer(struct group *group, const struct node_call *call)
         slot->confirmed_ms = node->now_ms;
     } else if (node->now_ms - slot->confirmed_ms >= node->options.leave_delay_ms) {
         set_removal(group, REMOVAL_DUE);
-        slot->leader_commit = commit; /* where the emptied log will begin (reset_log) */
+        slot->leader_commit = commit;
     }
 }
 
-/* Called when the leader has answered ask_leader, or the call has failed. It acts on the result, and frees the
- * question. */
 static void on_question_done(struct node_call *call, void *arg)
 {
     struct question *question = arg;
@@ -165,15 +161,14 @@ static void on_question_done(struct node_call *call, void *arg)
     free(question);
 }
 
-/* Asks the slot's leader whether this replica may be removed. The leader handles the request in
- * replica_answer_has_left. On this node, on_question_done then gets the answer or the error, and frees `question`.
- * If no node is known to ask, does nothing; the caller tries again in a second. */
+/* Asks the slot's leader whether this replica may be removed. If no node is known to ask, does nothing; the caller
+ * tries again in a second. */
 static void ask_leader(struct group *group)
 {
     assert(!membership_of(group)->is_asking);
     struct node *node = group->node;
     node_id to = group_node_to_ask(group);
-    if (to == 0) /* no node is known that could answer */
+    if (to == 0)
         return;
 
     struct question *question = alloc_zero(sizeof(*question));
@@ -207,7 +202,6 @@ void replica_answer_has_left(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* Only the leader can answer. */
     if (route_to_leader(group, call))
         return;
 
@@ -271,9 +265,8 @@ static bool is_idle(const struct group *group)
     return is_log_idle && !is_applying && !has_install;
 }
 
-/* Called when the replica's data has been removed from the store, or the removal has failed with `err` and `text`. The
- * node keeps a Raft core even for a slot that has moved away, since the slot may return. This function recreates the
- * core from the store, so that it matches the now empty log. Any error stops the node. */
+/* Called when the replica's data has been removed from the store, or the removal has failed. Recreates the Raft core,
+ * because the slot may return. Any error stops the node. */
 static void on_removed(struct group *group, enum err err, const char *text)
 {
     struct node *node = group->node;
@@ -294,10 +287,7 @@ static void on_removed(struct group *group, enum err err, const char *text)
 }
 
 /* Adds to batch the replacement of the replica's log by an empty one, and a matching hard state. `status` describes the
- * replica before its removal.
- *
- * A node votes only for a candidate whose log is at least as recent as its own. With a log that ends at 0, it would
- * vote for any. So the empty log begins at the leader's commit position, which is at least as recent as the old log. */
+ * replica before its removal. */
 static void reset_log(struct group *group, const struct raft_status *status, struct store_batch *batch)
 {
     struct raft_pos leader_commit = membership_of(group)->leader_commit;
@@ -349,7 +339,7 @@ static void remove_replica(struct group *group)
     /* Delete the slot's data and store the install marker. An install begins with the same two steps, so the
      * receiver of installs does the work. */
     receiver_remove(group, &marker, on_removed);
-    checks_on_rows_replaced(group); /* the results of consistency checks were about the deleted data */
+    checks_on_rows_replaced(group); /* the results of checks were about the deleted data */
     disk_want_sync(node);
 }
 
@@ -375,8 +365,8 @@ static bool is_stale(const struct group *group)
 
 void removal_each_second(struct node *node)
 {
-    bool may_remove = true;         /* one removal per second, because each makes RocksDB rewrite SST files */
-    if (node_rejection(node) != OK) /* the cluster does not accept this node */
+    bool may_remove = true; /* one removal per second, because each makes RocksDB rewrite SST files */
+    if (node_rejection(node) != OK)
         return;
 
     for (uint32_t i = 0; i < node->groups_count; i++) {

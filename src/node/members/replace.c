@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Automatically replaces a node that has lost its disk. The node returns blank under its old name, and the other nodes
- * refuse it, because they know that name with another data directory. The leader of slot 0 then probes the member's
- * address. If it finds the blank node there, it does what 'lethectl node replace' does: it adds a member with the same
- * name and a new id, the *successor*, which takes over the old member's slots. So the node never votes under an id
- * whose log and votes it has lost.
+/* Automatically replaces a node that has lost its disk (../README.md, "How a node replaces itself"). The leader of slot
+ * 0 does what 'lethectl node replace' does: it adds a member with the same name and a new id, the *successor*, which
+ * takes over the old member's slots.
  *
  * If the node comes back with its old data before the old member is removed, and the new member is down, the
  * replacement is reversed. That is always safe, because the old member has lost no data. */
@@ -125,7 +123,6 @@ static enum err plan_replacement(const struct node *node, const struct members_r
                        (unsigned)row->id, row->name, node_address_of(node, row));
     }
 
-    /* A node that keeps losing its disk must not fill the table. */
     if (count_recent_replacements(node, row->name) >= PER_HOUR_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
     if (table->rows_count >= ROWS_MAX)
@@ -182,7 +179,7 @@ static void propose_replacement(struct node *node, const struct members_row *row
         return;
     }
 
-    assert(node->options.auto_replace);      /* otherwise plan_replacement fails */
+    assert(node->options.auto_replace);
     assert(members_find(table, id) == NULL); /* it has never voted under this id */
     assert(members_find(&next, row->id)->state == MEMBERS_LEAVING);
 
@@ -262,7 +259,6 @@ static void reverse_if_back(struct node *node)
     }
 }
 
-/* Whether any member with this name is up. */
 static bool is_name_up(const struct node *node, const char *name)
 {
     for (uint32_t i = 0; i < node->peers_count; i++)
@@ -295,8 +291,6 @@ void replace_each_second(struct node *node)
 
         notes->needs_probe = false;
 
-        /* The result arrives in replace_handle_probe, with this number. Until then, suspect_probe_number prevents
-         * another probe. */
         uint64_t number = ++membership->probes_count;
         if (node->world.probe(node->world.arg, number, peer->member.address)) {
             membership->suspect = peer->member.id;
@@ -315,7 +309,6 @@ void replace_alarm_if_replacing(struct node *node)
     if (self == NULL || self->state == MEMBERS_LEAVING || !operation_is_adding(table, self->id))
         return;
 
-    /* Look for the member that this node replaces. */
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         if (row->state == MEMBERS_LEAVING && strcmp(row->name, self->name) == 0) {

@@ -1,26 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides which cluster may go on serving when a restore has made two clusters from one.
+/* Decides which cluster may go on serving when a restore has made two clusters from one. ../README.md has the stages
+ * and the rules, in "When a restored cluster meets the old one".
  *
- * A restore from a backup creates a new cluster of one node, but nodes of the old cluster may still run, or start again
- * later. The two clusters are *relatives*, and either may have the better data. The operator may have restored a backup
- * on one node by mistake, while the others serve. Or the old nodes were without power during the restore, and would now
- * serve messages that the new cluster has erased.
+ * Before an unused node serves, it looks for relatives among the nodes in the option cluster.members (grow.c). After an
+ * exit, it starts again when the operator has stopped the relative.
  *
- * So the newer cluster does not always win. The *stage* of the restored cluster decides (wire/identity.h):
- *
- *   - A restored node is *unused* at first: it has only the restored data, and so nothing to lose. It stops no one, and
- *     exits as soon as it meets a relative. Before it serves, it looks for relatives among the nodes in the option
- *     cluster.members (grow.c). It starts again when the operator has stopped the relative.
- *   - Once a client has asked it to write, even in vain, the node is *alone*. It stops the nodes of an older relative,
- *     unless they are *living*: they have been serving with a majority for a while (LIVING_MS). A node that has just
- *     started is not living. If the restored node finds a living node of an older relative, it stops itself.
- *   - Once another node has joined, the cluster is *established*: an operator has given up that node's data for it. It
- *     also stops living nodes of older relatives, but only while it is living itself.
- *
- * A node that exits stores that it was *turned away*. Its next start may be the operator's choice, or only the first
- * one after a power cut, and it cannot tell which. So it serves, but a write gives it no rights: it stops no one, and
- * it stops itself for every relative that is alone or established. That ends when an operator chooses this node, by
- * letting another node join it or by clearing its alarm.
+ * A node that exits stores that it was turned away. Its next start may be the operator's choice, or only the first one
+ * after a power cut, and it cannot tell which. So it serves, but a write gives it no rights.
  *
  * "A stops B" always means that B stops itself. B does so when it connects to the address of a member and reads the
  * standing of the node there. It stores that, keeps all its data, and raises the alarm cluster_replaced. It serves
@@ -31,9 +17,8 @@
  *
  * A node that continues to serve names the nodes of the other cluster in the alarm old_nodes.
  *
- * A node that *stops* refuses all requests, but its process keeps running; one that exits ends it. A node's *standing*
- * is its stage, and whether it is living. A *mark* is a value in slot 0 that keeps one of these states across
- * restarts. */
+ * A node that *stops* refuses all requests, but its process keeps running; one that exits ends it. A *mark* is a value
+ * in slot 0 that keeps a stop, or that the node is unused or turned away, across restarts. */
 #include <stdio.h>
 #include <string.h>
 
@@ -66,7 +51,6 @@ static bool is_restored_alone(const struct node *node)
     return node->membership->growth.is_growing_after_restore && table_count_live(&node->membership->table) == 1;
 }
 
-/* Whether this node has once exited for a relative, and no operator has chosen it since. */
 static bool is_turned_away(const struct node *node)
 {
     return node->membership->restored.was_turned_away && is_restored_alone(node);
@@ -159,7 +143,6 @@ static void end_turned_away(struct node *node)
     disk_want_sync(node);
 }
 
-/* A restored node is no longer unused once a client has asked it to write. */
 void members_note_write(struct node *node)
 {
     /* The mark changes on disk together with the log entry of the write, and so before the client gets a reply. */
@@ -174,7 +157,7 @@ bool node_is_asking(const struct node *node)
 /* ---- giving way ------------------------------------------------------------------------------ */
 
 /* Stores that this unused node was turned away. Unlike other marks, this one is written and synced at once, blocking
- * the event loop. If the loop went on, the node could take a request or add a node before it exits. */
+ * the loop. If the loop went on, the node could take a request or add a node before it exits. */
 static enum err store_turned_away(struct node *node, struct why *why)
 {
     struct store_batch *batch = store_batch_new(node->store);
@@ -198,7 +181,6 @@ static void exit_for_relative(struct node *node, const char *name, bool is_unuse
               "the backup and give up all later writes and deletes, stop all other nodes, move their data "
               "directories aside, and start this node again";
 
-    /* The node may be exiting already. */
     if (node->is_failed)
         return;
     log_error("node", "this node was restored, but another node runs with data of the same cluster: exiting",
@@ -235,7 +217,7 @@ static void stop_serving(struct node *node, const char *address)
               LOG_QUOTED(text));
 }
 
-/* Whether this node must stop for a relative with this identity and standing. The top of the file has the rules. */
+/* Whether this node must stop for a relative with this identity and standing. */
 static bool must_stop_for(const struct node *node, const struct cluster_identity *identity,
                           struct cluster_standing theirs)
 {
@@ -444,8 +426,6 @@ void restored_tick(struct node *node)
 
     extend_service_period(node);
 
-    /* is_rival_serving keeps an operator from ending this node's stop while the other cluster serves. Clear it when
-     * that cluster has not answered for GONE_MS. */
     if (node->now_ms - membership->restored.rival_met_ms >= GONE_MS)
         atomic_store(&node->is_rival_serving, false);
     resume_if_alarm_cleared(node);

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private state and functions of src/node/members. members.h has the overview. A *row* is here one member's item in the
- * member table (struct members_row), not a row of RocksDB.
+/* Private state and functions of src/node/members. "Row" stands for a struct members_row in this directory.
  *
  * Thread: loop. */
 #ifndef NODE_MEMBERS_STATE_H

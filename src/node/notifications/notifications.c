@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Notifies other threads that calls have ended or that slots have applied log entries, so that they can wake the
- * clients that wait for that. Each slot also publishes its applied index.
+ * clients that wait for that.
  *
  * A *notification* says that a slot has applied the entries with a log index in (after, through]. It is local if this
  * node has applied them, and remote if another node has reported them (subscriptions.c). Notifications are queued, at
@@ -43,8 +43,6 @@ void notifications_free(struct node *node)
     free(node->notifier);
 }
 
-/* Returns where the notifier notes the position of the queued notification with the same slot and origin (local or
- * remote). The value there is 1 + its index in the queue, or 0 if none is queued. */
 static uint32_t *position_of(struct notifier *notifier, struct node_notification notification)
 {
     return &notifier->positions[2 * notification.slot + notification.is_remote];
@@ -99,7 +97,6 @@ void node_notify_listener(struct node *node)
         notifier->on_notification(notifier->arg, notifier->notifications, notifier->notifications_count);
     mutex_unlock(&notifier->lock);
 
-    /* Empty the queue. Also clear the lookup table that says where in the queue each slot's notifications are. */
     notifier->has_ended_call = false;
     for (uint32_t i = 0; i < notifier->notifications_count; i++)
         *position_of(notifier, notifier->notifications[i]) = 0;
@@ -118,7 +115,6 @@ struct wanted_channel {
     bool is_found;
 };
 
-/* Callback for node_visit_changed: records in the struct wanted_channel at arg whether its channel has changed. */
 static void match_channel(void *arg, uint64_t channel, uint64_t index)
 {
     struct wanted_channel *wanted = arg;

@@ -2,13 +2,11 @@
 /* Wakes clients that wait on this node for changes that only other nodes can see.
  *
  * Normally a node sees the changes of a slot in its own replica. It then *follows* the slot: the replica is readable,
- * and gets new entries from a leader. A node that does not follow a slot subscribes at the slot's leader, which then
- * sends NOTIFICATION frames with the hashes of the channels that each applied entry changes.
+ * and gets new entries from a leader.
  *
  * A subscription names the last log index that the subscriber has heard of, and is repeated every second. The
- * subscriber accepts only notifications that continue from this index. So after a lost frame, a restart, a new
- * leader or a moved slot, the next subscription asks for what is missing. If the leader no longer knows which
- * channels have changed, all readers of the slot are woken.
+ * subscriber accepts only notifications that continue from this index. So after a lost frame, a restart, a new leader
+ * or a moved slot, the next subscription asks for what is missing.
  *
  * A replica that follows the slot answers every subscription, even if nothing has changed. While no answer comes,
  * the node also subscribes at the other replicas, one after the other. So it need not know why a node is silent.
@@ -103,7 +101,6 @@ static void send_and_clear(struct node *node, node_id to, struct wire_notificati
     notification->slots_count = 0;
 }
 
-/* Whether this node follows the slot: its replica can be read, and gets new entries from a leader that is up. */
 static bool follows(const struct group *group)
 {
     return replica_may(group, REPLICA_READ) && node_peer_is_up(group->node, group->leader);
@@ -162,7 +159,6 @@ static bool update_subscriptions(struct node *node)
         bool was_active = subscription->is_active;
         subscription->is_active = atomic_load(&subscription->wanted_until_ms) > node->now_ms && !follows(group);
 
-        /* The publisher is the node to which requests for the slot are sent. 0 means none. */
         node_id publisher = subscription->is_active ? group_node_to_ask(group) : 0;
         have_targets_changed |= publisher != subscription->publisher;
         subscription->publisher = publisher;
@@ -252,8 +248,8 @@ static void receive_notification(struct node *node, node_id from, const struct w
         if (notification->changes[i].index > heard_before)
             add_change(subscription, notification->changes[i]);
 
-    /* The sender omits the list of changes if it is too long or no longer known. Any channel may then have changed.
-     * Record that the ring lacks changes up to `through`, so that all readers of the slot are woken. */
+    /* Without a list, any channel may have changed. Record that the ring lacks changes up to `through`, so that all
+     * readers of the slot are woken. */
     if (!notification->is_listed)
         subscription->complete_after = notification->through;
     subscription->heard_index = notification->through;
@@ -278,7 +274,6 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
     const struct subscription *subscription = &node->subscriptions->slots[notification.slot];
     mutex_lock(&node->subscriptions->lock);
 
-    /* The ring has all changes only above the log index subscription->complete_after. */
     bool is_known = subscription->complete_after <= notification.after;
 
     /* Visit the changes with log indexes in (after, through], from the newest to the oldest. */
@@ -298,8 +293,7 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
 
 /* ---- other nodes subscribe ------------------------------------------------------------------- */
 
-/* Records the subscription of the node `from`, replacing its previous one. A subscription arrives in the format of a
- * notification: for each slot, `through` is the last log index that the subscriber has heard of. */
+/* Records the subscription of the node `from`, replacing its previous one. */
 static void receive_subscription(struct node *node, node_id from, const struct wire_notification *notification)
 {
     struct subscriptions *all = node->subscriptions;
@@ -331,7 +325,6 @@ struct change_list {
     uint32_t count; /* all changes, including those that did not fit into the array */
 };
 
-/* Callback for msg_visit_changed: adds a change to the struct change_list at arg. */
 static void list_change(void *arg, uint64_t channel, uint64_t index)
 {
     struct change_list *list = arg;
@@ -348,8 +341,6 @@ static struct wire_slot_notification notification_after(struct group *group, raf
     struct change_list list;
     list.count = 0; /* the array needs no initial values */
 
-    /* If the changes are not known or are too many, none is listed. The subscriber then wakes all readers of the
-     * slot. */
     ret.is_listed = msg_visit_changed(group->node->msg, group->slot, after, group->applied, list_change, &list) &&
                     list.count <= NOTIFICATION_CHANGES_MAX;
     ret.changes_count = ret.is_listed ? list.count : 0;

@@ -18,7 +18,6 @@ static struct node_background_task *wait_for_task(struct real_background *backgr
     return task;
 }
 
-/* The thread's main function: runs tasks until real_background_stop. */
 static void background_thread_main(void *arg)
 {
     struct real_background *background = arg;

@@ -27,13 +27,12 @@ enum {
     CHECK_MS = 500, /* interval at which the disk thread checks whether the loop hangs */
 };
 
-/* Called by the idle disk thread. If the loop's own thread hangs in a disk batch, runs the event loop in its place
- * until that thread is back (take_loop_back). Call it under disk->lock, which it releases while it runs the loop. */
+/* Called by the idle disk thread. If the loop's own thread hangs in a disk batch, runs the loop in its place until that
+ * thread is back (take_loop_back). Call it under disk->lock, which it releases while it runs the loop. */
 static void take_loop_if_hanging(struct real_disk *disk)
 {
     struct real *real = disk->arg;
 
-    /* loop_part_since_ms is when the loop's thread began its current part of a batch, or 0 if it runs none. */
     uint64_t since_ms = atomic_load(&disk->loop_part_since_ms);
     bool is_loop_hanging = since_ms != 0 && clock_mono_ms() - since_ms >= STALLED_US / 1000;
     if (!is_loop_hanging)
@@ -86,7 +85,6 @@ static void finish_batch(struct real_disk *disk, struct node_disk_batch *batch, 
     }
 }
 
-/* The disk thread's main function: runs batches until real_disk_stop. */
 static void disk_thread_main(void *arg)
 {
     struct real_disk *disk = arg;
@@ -94,13 +92,12 @@ static void disk_thread_main(void *arg)
         finish_batch(disk, batch, node_disk_run(batch));
 }
 
-/* Returns the event loop to its own thread. That thread calls this function after a disk batch that took so long that
- * the disk thread has begun to run the loop in its place (take_loop_if_hanging). */
+/* Returns the loop to its own thread. That thread calls this function after a disk batch that took so long that the
+ * disk thread has begun to run the loop in its place (take_loop_if_hanging). */
 static void take_loop_back(struct real_disk *disk)
 {
     struct real *real = disk->arg;
 
-    /* Ask the disk thread to leave the loop, and wait until it has. */
     atomic_store(&disk->is_loop_wanted_back, true);
     net_loop_wake(real->loop);
 
@@ -110,7 +107,6 @@ static void take_loop_back(struct real_disk *disk)
     disk->has_left_loop = false;
     mutex_unlock(&disk->lock);
 
-    /* Make this thread the owner of the network loop and of the node again. */
     atomic_store(&disk->is_loop_wanted_back, false);
     net_loop_resume(real->loop);
     node_claim_loop(real->node);
@@ -134,8 +130,6 @@ enum err real_disk_start(struct real_disk *disk, const char *disk_batches, void 
     return thread_start(&disk->thread, "lethe-disk", disk_thread_main, disk);
 }
 
-/* Returns whether the loop should run this batch itself: it may do so in general, the batch is short, and no batch that
- * it ran was slow recently. */
 static bool should_run_on_loop(const struct real_disk *disk, const struct node_disk_batch *batch)
 {
     return disk->prefers_loop && node_disk_is_short(batch) && clock_mono_ms() >= disk->avoid_loop_until_ms;
@@ -190,9 +184,8 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
         if (part != NODE_DISK_APPLY)
             node_notify_listener(node);
 
-        /* While this thread runs the part, the event loop stands still. So the idle disk thread watches
-         * loop_part_since_ms. If the part takes too long, the disk thread sets that variable to 0 and takes over the
-         * event loop (take_loop_if_hanging). This thread must then leave the state of the loop alone. */
+        /* While this thread runs the part, the loop stands still. If the disk thread takes it over meanwhile
+         * (take_loop_if_hanging), this thread must leave the state of the loop alone. */
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->loop_part_since_ms, began_us / 1000);
         has_more_parts = node_disk_run(batch);

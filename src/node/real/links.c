@@ -26,7 +26,7 @@ _Static_assert((int)PEER_NONCE_BYTES == (int)NET_NONCE_BYTES && (int)STORE_NONCE
  * and acknowledgements that it gave. The stored values reveal such a copy. They must survive a crash of this node, so
  * they are synced before any vote or acknowledgement of the peer is accepted.
  *
- * The sync blocks the event loop, but only once per start of the peer. */
+ * The sync blocks the loop, but only once per start of the peer. */
 static enum err on_peer_learn(const struct net_identity *peer, struct why *why, void *arg)
 {
     struct real *real = arg;
@@ -107,7 +107,6 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
     return err;
 }
 
-/* Called when the links to and from a peer both work. Passes on what the peer said about itself in the handshake. */
 static void on_peer_up(const struct net_peer_info *info, void *arg)
 {
     struct real *real = arg;
@@ -121,7 +120,6 @@ static void on_peer_up(const struct net_peer_info *info, void *arg)
                                            .feature_level = info->feature_level});
 }
 
-/* Called when a link to a peer has broken. is_gone: the peer closed it, so its process has probably ended. */
 static void on_peer_down(node_id peer, bool is_gone, void *arg)
 {
     struct real *real = arg;
@@ -129,15 +127,13 @@ static void on_peer_down(node_id peer, bool is_gone, void *arg)
     node_peer_down(real->node, peer, is_gone);
 }
 
-/* Called when a handshake was refused: by the peer if is_by_peer, and otherwise by this node. */
 static void on_peer_refused(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg)
 {
     struct real *real = arg;
     node_peer_refused(real->node, peer, is_by_peer, err, text);
 }
 
-/* Called when a node of a relative of this cluster has answered at the address of the member `peer`. One of the two
- * clusters must stop, and their standings help to decide which. */
+/* Called when a node of a relative of this cluster has answered at the address of the member `peer`. */
 static void on_relative(node_id peer, const struct cluster_identity *identity, struct cluster_standing standing,
                         void *arg)
 {
@@ -145,8 +141,6 @@ static void on_relative(node_id peer, const struct cluster_identity *identity, s
     node_met_relative(real->node, peer, identity, standing);
 }
 
-/* Returns what this node says in a handshake about the standing of its cluster, in case the other node belongs to a
- * relative. */
 static struct cluster_standing get_standing(void *arg)
 {
     struct real *real = arg;
@@ -161,8 +155,6 @@ static void on_contacted(node_id from, const char *name, const struct cluster_id
     node_peer_inbound(real->node, from, name, identity);
 }
 
-/* Called when this node refuses a blank node that has the name of `member`. Lets the node explain in `why` how that
- * member gets replaced. */
 static void on_blank(node_id member, struct why *why, void *arg)
 {
     struct real *real = arg;
@@ -274,7 +266,6 @@ void links_set_identity(void *arg, const struct cluster_identity *identity)
         net_set_identity(real->net, identity, node_self(real->node));
 }
 
-/* Sums up the counters of all links, for the metrics. They are 0 if this node runs without a network. */
 void links_get_stats(void *arg, struct node_link_stats *ret)
 {
     struct real *real = arg;
@@ -332,8 +323,6 @@ static enum err list_net_members(struct real *real, const struct members *table,
     return OK;
 }
 
-/* Passes a new member table to src/net, which connects to its nodes and refuses all others. Does nothing if this
- * node runs without a network. */
 void links_set_members(void *arg, const struct members *table)
 {
     struct real *real = arg;
@@ -361,7 +350,6 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     const struct store_identity *directory = store_identity(real->store);
     struct net_member *members = alloc_array(MEMBERS_ROWS_MAX, sizeof(*members));
 
-    /* Describe this node, for its handshakes. */
     struct net_options net;
     net_options_init(&net);
     net.loop = real->loop;

@@ -59,7 +59,6 @@ static void world_disk_submit(void *arg, struct node_disk_batch *batch)
 {
     struct real *real = arg;
 
-    /* Remember the batch, so that real_turn can report its finished parts to the node. */
     real->disk_batch = batch;
     real_disk_submit(&real->disk, batch);
 }
@@ -76,7 +75,6 @@ static enum err real_start_worker(struct real *real, unsigned worker, struct why
     return OK;
 }
 
-/* Passes a background task to the thread of its worker. */
 static void world_background_submit(void *arg, struct node_background_task *task)
 {
     struct real *real = arg;
@@ -104,7 +102,6 @@ static bool world_pause_us(void *arg, uint64_t us)
     return true;
 }
 
-/* Creates the ballast file with this size, or removes it if bytes is 0. */
 static enum err ballast_set(const char *path, uint64_t bytes, struct why *why)
 {
     return bytes == 0 ? file_remove_tree(path, why) : file_reserve(path, bytes, why);
@@ -207,7 +204,6 @@ static bool real_advance_stop(struct real *real)
     if (!node_is_failed(real->node) && !node_is_idle(real->node))
         return false;
 
-    /* Give the network REAL_LINGER_MS to send the last answers to other nodes. */
     return real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS;
 }
 
@@ -267,7 +263,6 @@ static uint64_t real_turn(void *arg)
         real->is_claimed = true;
     }
 
-    /* Each real_watch_step tells the watchdog (watch.c) that the loop makes progress. */
     real_watch_step(&real->watch);
 
     report_finished_work(real);
@@ -275,12 +270,11 @@ static uint64_t real_turn(void *arg)
     node_turn(real->node);
     real_watch_step(&real->watch);
 
-    /* If the turn has submitted a short disk batch, run it on this thread, which saves waking the disk thread. Its
-     * results need another turn at once. */
+    /* A short disk batch runs on this thread. Its results need another turn at once. */
     bool did_batch = real_disk_run_on_loop(&real->disk, real->node);
 
     bool has_stopped = real_advance_stop(real);
-    node_notify_listener(real->node); /* reports ended calls and applied entries */
+    node_notify_listener(real->node);
     if (has_stopped) {
         node_release_loop(real->node);
         return 0;
@@ -335,7 +329,7 @@ static bool real_remove_ballast(struct real *real, struct node_boot *boot)
 
     log_warn("node", "the disk is full, the ballast file was removed to open the store");
     boot->has_ballast = false;
-    boot->owes_ballast = true; /* the node must create the file again when there is room */
+    boot->owes_ballast = true;
     return true;
 }
 
@@ -426,8 +420,6 @@ static enum err real_open_store(struct real *real, const struct node_options *op
         return err;
     real_warn_of_open_directory(options->data_dir);
 
-    /* Opening the store takes disk space. If too little is free, real_make_space removes the ballast. *boot tells
-     * the node later what has become of that file. */
     real->ballast_path = real_data_path(options, "ballast");
     err = real_find_ballast(real, options, boot, why);
     if (err == OK)
@@ -472,7 +464,6 @@ static void real_free(struct real *real)
 
     node_free(real->node);
 
-    /* After a clean shutdown, flush the store, so that the next start is quick. */
     if (real->is_clean_stop && !atomic_load(&real->is_failed))
         real_save_store(real);
 
@@ -507,12 +498,12 @@ static enum err real_open_key(struct real *real, const struct node_options *opti
 enum err node_start(const struct node_options *options, struct node **ret_node, struct why *why)
 {
     struct real *real = alloc_zero(sizeof(*real));
-    struct node_boot boot = {0}; /* tells the node what has become of the ballast */
-    struct why step_why;         /* `why` may be NULL, but the steps read the text */
+    struct node_boot boot = {0};
+    struct why step_why; /* `why` may be NULL, but the steps read the text */
     struct real_memory memory = real_divide_memory(options);
     (void)process_raise_file_limit(); /* RocksDB keeps each of its table files open */
 
-    /* Open the store and the node's signing key, and create the event loop, which does not run yet. */
+    /* Open the store and the node's signing key, and create the loop, which does not run yet. */
     enum err err = real_open_store(real, options, memory, &boot, &step_why);
     if (err == OK)
         err = real_open_key(real, options, &step_why);
@@ -544,7 +535,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
     if (err == OK)
         err = real_watch_start(&real->watch, &step_why);
     if (err == OK)
-        err = links_start(real, options, &step_why); /* the connections to other nodes */
+        err = links_start(real, options, &step_why);
     if (err == OK)
         err = net_loop_start(real->loop, "lethe-loop", &step_why);
 

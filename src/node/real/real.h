@@ -37,8 +37,6 @@ void links_get_stats(void *arg, struct node_link_stats *ret); /* Thread: any */
 
 /* ---- disk.c: the disk thread ----------------------------------------------------------------- */
 
-/* To save a thread switch, the loop's thread runs short disk batches itself. If it hangs in such a batch, the disk
- * thread runs the event loop until the loop's thread is back. */
 struct real_disk {
     struct thread thread;
     /* Thread: loop */
@@ -47,7 +45,7 @@ struct real_disk {
     uint64_t avoid_loop_until_ms;        /* until then, the disk thread runs all batches */
     bool prefers_loop;                   /* by the option storage.disk_batches */
     /* When the loop's thread began to run the current part of a batch; 0: it runs none. Whichever thread resets this to
-     * 0 continues the event loop */
+     * 0 continues the loop */
     atomic_uint_fast64_t loop_part_since_ms;
     atomic_bool is_loop_wanted_back; /* the loop's thread has finished the batch in which it hung */
     bool has_left_loop;              /* under lock: the disk thread has stopped running the loop */

@@ -23,7 +23,7 @@ static void watch_thread_main(void *arg)
         if (stalled_checks == NODE_DISK_STUCK_MS / REAL_WATCH_MS)
             real_fatal(CONTAINER_OF(watch, struct real, watch), ERR_DISK_FAILED,
                        "the node has made no progress for 30 s: a read from the disk may hang");
-        cond_wait_for(&watch->stopped, &watch->lock, watch->interval_ms); /* REAL_WATCH_MS, except in tests */
+        cond_wait_for(&watch->stopped, &watch->lock, watch->interval_ms);
     }
     mutex_unlock(&watch->lock);
 }

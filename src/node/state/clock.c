@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the cluster time from node->clock (clock.h). */
+/* Reads the cluster time from node->clock. */
 #include "node/state/node_state.h"
 
 /* Returns the boot clock plus offset_ms, or 0 if that is negative. So TIME_NO_OFFSET gives 0. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster time: the time that all decisions of a node use. node.h has the functions that read it. cluster_time.c sets
- * it, and describes its rules. Private to the module. */
+/* This node's copy of the cluster time. node.h has the functions that read it, and time/cluster_time.c sets it. Private
+ * to the module. */
 #ifndef NODE_CLOCK_H
 #define NODE_CLOCK_H
 

@@ -5,7 +5,6 @@
 
 void stat_observe(struct stat_histogram *histogram, uint64_t us)
 {
-    /* Bucket i counts durations up to 16 * 2^i microseconds. The last bucket also counts all longer ones. */
     unsigned bucket = 0;
     while (bucket < NODE_HISTOGRAM_BUCKETS - 1 && us > (16ull << bucket))
         bucket++;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counters and histograms of what the node does: relaxed atomics. Private to the module. Thread:
- * any. */
+/* Counters and histograms of what the node does: relaxed atomics. Private to the module.
+ * Thread: any. */
 #ifndef NODE_COUNTERS_H
 #define NODE_COUNTERS_H
 
@@ -25,7 +25,6 @@ struct stats {
 };
 
 #define STAT_ADD(node, name, n) atomic_fetch_add_explicit(&(node)->stats.name, (uint64_t)(n), memory_order_relaxed)
-/* Adds a duration in microseconds to the histogram. */
 void stat_observe(struct stat_histogram *histogram, uint64_t us);
 /* These functions count the effects of an applied command. Appended messages count only on the leader, so once per
  * cluster. Deletes count on every node. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Small operations on struct group (group.h): the lists of groups that need work, references to payloads, and packets
- * that wait for the disk. */
+/* Small operations on struct group: the lists of groups that need work, references to payloads, and packets that wait
+ * for the disk. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -60,7 +60,6 @@ static bool has_amnesia(const struct raft *raft)
 
 void group_mark_stats_stale(struct group *group)
 {
-    /* Other threads cannot ask the core, so they read this copy. */
     atomic_store_explicit(&group->has_amnesia, has_amnesia(group->raft), memory_order_release);
     if (list_is_empty(&group->stats_stale))
         list_append(&group->node->stats_stale, &group->stats_stale);

@@ -137,7 +137,7 @@ void group_init(struct group *group, struct node *node, slot_id slot);
 void group_done(struct group *group); /* frees what the group owns, but not the struct itself */
 /* Schedules the core's update, if it has one, for ready_run. Call it after every event that was passed to the core. */
 void group_mark_dirty(struct group *group);
-/* Sets group->reliance, which says how much the slot depends on this node, from the current Raft configuration. */
+/* Sets group->reliance from the current Raft configuration. */
 void group_update_reliance(struct group *group, const struct raft_config *config);
 /* Records in handover_ms whether a change of leader was orderly. Call it with the core's leader and term before they
  * are copied to the group. */
@@ -155,8 +155,8 @@ bool group_has_room_for(const struct group *group, uint64_t bytes);
  * group_release_payloads drops the references. */
 void group_keep_payload(struct group *group, struct blob *payload);
 void group_release_payloads(struct group *group);
-/* Queues a copy of a Raft packet that must not be sent before disk write number packet->wait_seq is durable. For
- * example, a vote must be on disk before it is sent. Drops the packet if the queue is full. */
+/* Queues a copy of a Raft packet that must not be sent before disk write number packet->wait_seq is durable. Drops the
+ * packet if the queue is full. */
 void group_hold(struct group *group, const struct raft_packet *packet);
 
 /* Appends to config_rows the log index of a configuration that is stored on disk. */

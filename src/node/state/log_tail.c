@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The log tail (log_tail.h) has the log indexes [first, next). It is a ring buffer whose capacity is a power of two:
- * the position of an entry is its log index modulo the capacity. */
+/* The log tail is a ring buffer whose capacity is a power of two: the position of an entry is its log index modulo the
+ * capacity. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -27,7 +27,6 @@ void tail_done(struct group_log_tail *tail)
     *tail = (struct group_log_tail){0};
 }
 
-/* Doubles the capacity of the ring, or allocates the first one. */
 static void tail_grow(struct group_log_tail *tail)
 {
     uint32_t capacity = tail->capacity == 0 ? TAIL_FIRST_CAPACITY : tail->capacity * 2;
@@ -44,7 +43,6 @@ static void tail_grow(struct group_log_tail *tail)
 
 void tail_append(struct group_log_tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload)
 {
-    /* An empty tail can begin at any index. */
     if (tail->first == tail->next)
         tail->first = tail->next = index;
     assert(index == tail->next);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The *log tail*: the newest log entries of a group, in memory, so that they are not read back from the store to be
- * sent or applied. Entries that are not durable yet exist only here: the caller must not evict them. Private to the
- * module. Thread: loop. */
+/* The log tail of a group. Entries that are not durable yet exist only here: the caller must not evict them. Private to
+ * the module. Thread: loop. */
 #ifndef NODE_LOG_TAIL_H
 #define NODE_LOG_TAIL_H
 

@@ -47,7 +47,7 @@ struct node {
     void (*publish_groups)(struct node *node);
 
     bool is_failed;       /* node_fail was called: nothing is sent or written any more */
-    bool has_begun_drain; /* the node is stopping, and has begun to transfer its leaderships */
+    bool has_begun_drain; /* the node drains, and has begun to transfer its leaderships */
     bool is_ending;       /* node_end_calls was called: open calls are ended, new ones are refused */
     bool is_publish_due;  /* stats.c must copy the state for other threads at the end of this turn */
     /* Thread: any */

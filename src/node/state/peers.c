@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tracks the nodes of the cluster (the list includes this node): when each was last heard from, and what it reported
- * about itself. members/ fills the list from the member table.
- *
- * Only the loop changes a peer. It takes view_lock for that, because other threads read the list. */
+ * about itself. members/ fills the list from the member table. */
 #include <stdio.h>
 
 #include "node/limits.h"
@@ -109,7 +107,7 @@ void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_
     peer->feature_level = hello->feature_level;
     (void)snprintf(peer->version, sizeof(peer->version), "%s", hello->version);
     (void)snprintf(peer->reported_zone, sizeof(peer->reported_zone), "%s", hello->zone);
-    peer->refusal[0] = 0; /* the reason of an earlier failed handshake no longer applies */
+    peer->refusal[0] = 0;
     mutex_unlock(&node->view_lock);
 }
 

@@ -28,7 +28,7 @@ struct peer {
     uint32_t slots; /* number of slots that the peer should hold */
 
     /* From the peer's handshake */
-    uint64_t incarnation; /* random number that identifies its data directory */
+    uint64_t incarnation;
     uint32_t feature_level;
     char version[32], reported_zone[MEMBERS_ZONE_MAX_BYTES + 1]; /* reported_zone: the zone in its own configuration */
     char refusal[256]; /* why a connection with the peer was refused; "": it was not */

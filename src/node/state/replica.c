@@ -21,7 +21,6 @@ static const struct {
     [REPLICA_REMOVED] = {REPLICA_VOTE, BIT(INSTALLING) | BIT(REMOVING)},
 };
 
-/* Returns whether the replica's state is in `set`, which is made with BIT. */
 static bool is_in(const struct group *group, unsigned set)
 {
     return ((1u << group->state) & set) != 0;
@@ -37,11 +36,9 @@ void replica_enter(struct group *group, enum replica_state next)
 
 bool replica_may(const struct group *group, enum replica_right right)
 {
-    /* A node that neither holds nor leads the slot has no current rows to read. */
     if (right == REPLICA_READ && replica_is_absent(group))
         return false;
 
-    /* A replica in amnesia has no right in any state. */
     return (states[atomic_load(&group->state)].rights & right) != 0 && !group->has_amnesia;
 }
 

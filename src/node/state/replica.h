@@ -23,13 +23,12 @@ static inline bool replica_is_absent(const struct group *group)
     return !group->holds && group->role != RAFT_LEADER;
 }
 
-/* Returns whether the rows are the complete state at one log index. False during an install, and during or after a
- * removal. */
+/* Returns whether the replica is complete (../README.md, "The states of a replica"). */
 bool replica_is_complete(const struct group *group);
 /* Returns whether applying has stopped because a committed entry needs a damaged row. */
 bool replica_is_halted(const struct group *group);
-/* Returns whether the replica has never had data, even if the node itself is not blank: it has no log entry and has
- * applied nothing. False for a removed replica and for an unfinished install. */
+/* Returns whether the replica has never had data: it has no log entry and has applied nothing. False for a removed
+ * replica and for an unfinished install. */
 bool replica_is_blank(const struct group *group);
 /* Returns whether the rows are removed or being removed. */
 bool replica_is_removed(const struct group *group);

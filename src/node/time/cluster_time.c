@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes the cluster time, a wall-clock time on which a majority of the nodes agrees, so that one wrong clock cannot
- * make messages expire early. It is kept as an offset to the boot clock (state/clock.h), and so are the wall clocks of
- * the members. The members exchange these once a second.
+/* Computes the cluster time. It is kept as an offset to the boot clock (state/clock.h), and so are the wall clocks of
+ * the members, which exchange them once a second.
  *
  * 1. The time follows the median of the clocks while a majority of the members agrees with that median. A node that
  *    has seen no such majority since its start proposes nothing.
@@ -84,7 +83,6 @@ static int64_t own_offset(const struct node *node)
     return offset_of(node->world.wall_ms(node->world.arg), boot_now(node));
 }
 
-/* Whether two offsets count as the same time. */
 static bool is_same_time(int64_t a, int64_t b)
 {
     return llabs(a - b) <= TIME_STEP_MS;
@@ -92,7 +90,6 @@ static bool is_same_time(int64_t a, int64_t b)
 
 /* ---- the members' clocks --------------------------------------------------------------------- */
 
-/* Returns whether the peer has reported its clock within the last within_ms. */
 static bool has_recent_clock(const struct node *node, const struct peer *peer, uint64_t within_ms)
 {
     return peer->clock_heard_ms != 0 && boot_now(node) - peer->clock_heard_ms < within_ms;
@@ -128,8 +125,6 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     if (peer == NULL || from == node->options.id)
         return;
 
-    /* A frame can be a request, an answer, or both. In an answer, answered_ms is this node's own boot clock at the time
-     * when it sent the request. */
     bool is_answer = clock->answered_ms != 0;
     bool is_timely = clock->answered_ms <= boot_ms && round_trip_ms <= TIME_TRIP_MAX_MS;
 
@@ -145,7 +140,6 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
         peer->clock_heard_ms = boot_ms;
     }
 
-    /* The peer asks for this node's clock if asked_ms is not 0. */
     if (clock->asked_ms != 0)
         send_clock(node, peer, clock->asked_ms);
 }
@@ -168,15 +162,12 @@ static bool counts_while_silent(const struct peer *peer)
 static struct poll summarize_clocks(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
-    /* Both counts begin at 1, for this node. */
     struct poll ret = {.members_count = 1, .heard_count = 1, .trusted_ms = node->time->trusted_ms};
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
         if (peer->member.id == node->options.id)
             continue;
 
-        /* A silent peer adds no clock. But it still counts among the members of which a majority must agree, unless it
-         * is leaving or has never connected. */
         if (has_recent_clock(node, peer, TIME_FRESH_MS)) {
             clocks[ret.heard_count++] = peer->clock_offset_ms;
             ret.trusted_ms = MAX(ret.trusted_ms, peer->trusted_ms);
@@ -236,14 +227,11 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     return is_confirmed;
 }
 
-/* Stops all expiry (sets the brake) while the time is far ahead of the trusted time, because wrong clocks would
- * otherwise delete messages early (rule 4). poll->trusted_ms is the highest trusted time of this node and the members
- * that have replied. Call it only while a majority confirms the time. */
+/* Sets or releases the brake (rule 4). Call it only while a majority confirms the time. */
 static void update_brake(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
     uint64_t now_ms = node_time_ms(node);
-    /* A trusted time of 0 means that there is none yet, and so no brake. */
     bool has_jumped = poll->trusted_ms != 0 && now_ms > poll->trusted_ms + TIME_JUMP_MS;
 
     if (has_jumped && !time->is_braked) {
@@ -294,7 +282,6 @@ static void store_trusted(struct node *node)
     struct buf value = BUF_INIT;
     buf_put_le64(&value, time->trusted_ms);
 
-    /* The value belongs to the whole node, and is stored under slot 0. */
     store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_TIME, buf_bytes(&value));
     disk_want_sync(node);
     buf_done(&value);
@@ -373,8 +360,6 @@ bool time_turn(struct node *node)
     uint64_t boot_ms = boot_now(node);
     bool was_known = time_is_known(node);
 
-    /* Send this node's clock to the other members. answered_ms 0 marks the message as a request, to which each member
-     * replies with its own clock. */
     uint64_t interval_ms = time->was_ever_confirmed ? TIME_ASK_MS : TIME_ASK_FIRST_MS;
     bool is_due = time->asked_ms == 0 || boot_ms - time->asked_ms >= interval_ms;
     if (is_due) {

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes the cluster time from the clocks of a majority of the members, and sets node->clock (clock.h). Private to
- * the module. Thread: loop. */
+/* Sets node->clock from the clocks of the members. Private to the module. Thread: loop. */
 #ifndef NODE_CLUSTER_TIME_H
 #define NODE_CLUSTER_TIME_H
 

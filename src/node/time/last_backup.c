@@ -6,7 +6,7 @@
  *
  * The times do not go through Raft, so they spread even while most nodes are down. If a time is lost, the backup only
  * seems older. A restore does not copy the times: the new cluster needs a backup of its own. The store keeps them among
- * the values of slot 0, although they belong to the whole node.
+ * the slot values of slot 0, although they belong to the whole node.
  *
  * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have
  * stopped.
@@ -39,7 +39,6 @@ struct last_backup {
     struct disk_task task;
 };
 
-/* Returns time_ms, or 0 if it lies in the future. */
 static uint64_t zero_if_future(const struct node *node, uint64_t time_ms)
 {
     return time_ms > node_time_ms(node) + FUTURE_MS ? 0 : time_ms;
@@ -94,7 +93,6 @@ static void on_times_written(struct disk_task *task)
     time_exchange_soon(backup->node);
 }
 
-/* Called instead of on_times_written if the node stops first. */
 static void on_write_abandoned(struct disk_task *task)
 {
     CONTAINER_OF(task, struct last_backup, task)->is_storing = false;

@@ -28,8 +28,8 @@ struct consumer_lag {
     uint64_t began_ms;                /* monotonic: when the last measurement began */
 };
 
-/* Updates lag->found with the oldest delete in the slot that one of the consumers has not confirmed. Thread:
- * background */
+/* Updates lag->found with the oldest delete in the slot that one of the consumers has not confirmed.
+ * Thread: background */
 static void measure_slot(struct consumer_lag *lag, const struct consumers *consumers, slot_id slot)
 {
     struct consumer_progress progress[CONSUMERS_MAX];
@@ -84,8 +84,7 @@ static void end_measurement(struct node_background_task *task)
     lag->is_busy = false;
 }
 
-/* Called on the node's event loop after measure_slots. Makes the result the one that the metrics report. If slot 0
- * could not be read, the previous result stays. */
+/* If slot 0 could not be read, the previous result stays. */
 static void publish_result(struct node_background_task *task)
 {
     struct consumer_lag *lag = CONTAINER_OF(task, struct consumer_lag, task);
@@ -94,8 +93,6 @@ static void publish_result(struct node_background_task *task)
     end_measurement(task);
 }
 
-/* Called when the READ call for the consumers has ended. Unless it has failed, starts the measurement in the
- * background. */
 static void on_consumers_read(struct node_call *call, void *arg)
 {
     struct consumer_lag *lag = arg;
@@ -107,7 +104,6 @@ static void on_consumers_read(struct node_call *call, void *arg)
         end_measurement(&lag->task);
 }
 
-/* Called once a second. Starts a measurement every NODE_CONSUMERS_INTERVAL_MS. */
 void consumer_lag_each_second(struct node *node)
 {
     struct consumer_lag *lag = node->upkeep->consumer_lag;
@@ -137,7 +133,6 @@ void consumer_lag_each_second(struct node *node)
         lag->is_busy = false;
 }
 
-/* Reports the lag of the last measurement to the metrics, also as overdue work. */
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret)
 {
     const struct oldest *last_result = &node->upkeep->consumer_lag->last_result;

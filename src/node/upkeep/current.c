@@ -8,7 +8,6 @@
 
 enum { CURRENT_INTERVAL_MS = 10000 };
 
-/* Stores the replica's applied index and when it was last up to date, once in each CURRENT_INTERVAL_MS. */
 void current_each_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
@@ -20,7 +19,6 @@ void current_each_second(struct group *group, uint64_t time_ms)
     if (!is_due || !time_is_known(node))
         return;
 
-    /* Only a replica whose rows may be read counts as up to date. */
     if (replica_is_absent(group) || !replica_may(group, REPLICA_READ))
         return;
 

@@ -19,15 +19,13 @@ enum {
     FUTURE_WAIT_MS = 60000     /* how long a generation must stay dated in the future before the leader acts */
 };
 
-/* Prefetches the slot's state, so that dedup_generation_each_second need not wait for the disk (disk/reads.h). */
 static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
     enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
-    (void)err; /* this only fills the cache; the loop's own read reports the error */
+    (void)err;
 }
 
-/* On the slot's leader, proposes a new generation if one is due. */
 void dedup_generation_each_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
@@ -38,7 +36,7 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
     }
 
     uint64_t window_ms = node->options.dedup_window_ms;
-    uint64_t quarter_ms = window_ms / 4; /* the length of a generation */
+    uint64_t quarter_ms = window_ms / 4;
     if (quarter_ms == 0 || replica_is_halted(group))
         return;
 
@@ -60,9 +58,8 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
     if (err != OK)
         return;
 
-    /* dedup_started_ms is when the newest generation began. If that is at least quarter_ms in the future, either the
-     * clocks were set back, or this node's clock is briefly behind. To rule out the second case, act only after the
-     * date has stayed in the future for FUTURE_WAIT_MS. future_since_ms is the start of this wait, or 0. */
+    /* If the newest generation is at least quarter_ms in the future, wait for FUTURE_WAIT_MS (see the top of this
+     * file). future_since_ms is the start of this wait, or 0. */
     if (state.dedup_started_ms < time_ms + quarter_ms)
         upkeep->future_since_ms = 0;
     else if (upkeep->future_since_ms == 0)

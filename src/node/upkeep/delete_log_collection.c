@@ -92,7 +92,6 @@ static raft_index known_front(const struct group *group)
  * The search begins after `known`, an earlier result or 0. Thread: any */
 static enum err find_front(struct node *node, slot_id slot, raft_index known, raft_index floor, raft_index *ret)
 {
-    /* A sum over at most one record gives the log index of the first record, in last_index. */
     struct msg_deletes_sum first;
     enum err err = msg_sum_deletes(node->msg, slot, known, floor, /* max */ 1, &first, NULL);
     if (err == OK)
@@ -112,7 +111,6 @@ static void search_run(struct node_background_task *task)
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 
-/* Called on the loop after search_run. From now on, known_front returns the result, if the term is still the same. */
 static void search_done(struct node_background_task *task)
 {
     struct removed_front *front = CONTAINER_OF(task, struct removed_front, task);
@@ -121,18 +119,16 @@ static void search_done(struct node_background_task *task)
     front->index = front->found;
 }
 
-/* Called instead of search_done if the node stops first. */
 static void search_forget(struct node_background_task *task)
 {
     CONTAINER_OF(task, struct removed_front, task)->is_searching = false;
 }
 
-/* Prefetches the slot's state, for prepare_front. */
 static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
     enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
-    (void)err; /* this only fills the cache; make_plan reports the error */
+    (void)err;
 }
 
 /* Has a background thread find the front of the delete log, once each time this node becomes the slot's leader. Returns
@@ -221,9 +217,7 @@ static enum err find_old_before(struct node *node, slot_id slot, raft_index fron
 static enum err raise_past_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
                                raft_index *ret_last_old)
 {
-    /* old_before is the log index of an old record, or 0.
-     *
-     * An error of find_old_before is returned only at the end. The caller then discards the plan. */
+    /* An error of find_old_before is returned only at the end. The caller then discards the plan. */
     raft_index old_before;
     enum err err = find_old_before(group->node, group->slot, bounds->front, bounds->retention_cutoff_ms, &old_before);
 
@@ -303,8 +297,7 @@ static enum err raise_past_excess(struct group *group, const struct bounds *boun
     return store_iter_done(iter);
 }
 
-/* Finds the first job or erasure with a log index in (floor, max_index] that must stay, because its client may still
- * fetch its certificate: its purge is not proven yet, or only recently. Thread: any */
+/* Finds the first job or erasure with a log index in (floor, max_index] that this slot awaits. Thread: any */
 static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, raft_index front, raft_index max_index,
                              struct msg_awaited *ret)
 {
@@ -334,9 +327,7 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
     return err;
 }
 
-/* Step 4: a delete job runs in every slot, and its certificate needs the job's row from each of them. So this slot must
- * keep an old job until a poll of all slots (job_poll.c) has shown that none still needs it. Lowers the plan's floor of
- * requested deletes to just below the first job that must stay. */
+/* Step 4: lowers the plan's floor of requested deletes to just below the first job that another slot may await. */
 static enum err keep_for_other_slots(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
 {
     raft_index current_floor = plan->requested_floor_before, planned_floor = plan->requested_floor_after;
@@ -345,7 +336,7 @@ static enum err keep_for_other_slots(struct group *group, const struct bounds *b
 
     raft_index first_kept_job;
     enum err err = job_poll_find_kept(group, current_floor, planned_floor, &first_kept_job);
-    if (err != OK || first_kept_job == 0) /* 0: no job must stay */
+    if (err != OK || first_kept_job == 0)
         return err;
     plan->requested_floor_after = first_kept_job - 1;
     plan->waits_for_other_slots = true;
@@ -370,9 +361,7 @@ static bool check_read(struct group *group, enum err err, const char *text)
     return err == OK;
 }
 
-/* Computes the new floors in the four steps that the top of this file describes. With `force`, an operator asks to
- * remove even young records, up to this node's applied index. Then only a job whose purge is not proven yet is kept.
- * Returns false if the store cannot be read. */
+/* Computes the new floors. `force` is the operator's force_floor. Returns false if the store cannot be read. */
 static bool make_plan(struct group *group, bool force, struct collection_plan *ret)
 {
     struct node *node = group->node;
@@ -434,8 +423,6 @@ static void record_delay(struct group *group, const struct collection_plan *plan
     if (plan->overdue_ms == 0)
         return;
 
-    /* plan->awaited is the job or erasure that keep_awaited has kept for its certificate, if any. If it lacks its
-     * proof, some node has not purged it yet. plan->held_by lists the members that have not applied the old records. */
     bool lacks_proof = plan->awaited.index != 0 && !plan->awaited.is_proven;
     if (replica_is_halted(group)) {
         owed->blocked_by = "damaged";
@@ -488,12 +475,8 @@ static enum err propose_floors(struct group *group, const struct collection_plan
     return OK;
 }
 
-/* Loads the rows that make_plan will read into the cache, so that the loop need not wait for the disk. To do so, it
- * makes the reads of steps 1 and 3, and discards the results. The delete log is known to have no record up to the index
- * `front`.
- *
- * make_plan limits its reads by values from struct group, which this function cannot use, because it may run on another
- * thread. So it passes UINT64_MAX (no limit). Reading too much is harmless. */
+/* Prefetches the rows of steps 1 and 3 of make_plan. It has no limits from struct group, which another thread may not
+ * read. The delete log is known to have no record up to the index `front`. */
 static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
 {
     struct msg_slot_state state;
@@ -533,7 +516,6 @@ void delete_log_check_soon(struct group *group)
     upkeep_of(group)->collected_ms = group->node->now_ms - NODE_COLLECT_INTERVAL_MS;
 }
 
-/* Runs once a second. On the slot's leader, proposes to remove old records every NODE_COLLECT_INTERVAL_MS. */
 void delete_log_each_second(struct group *group)
 {
     struct node *node = group->node;
@@ -547,8 +529,6 @@ void delete_log_each_second(struct group *group)
     if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS)
         return;
 
-    /* make_plan runs on the loop, which must not wait for the disk. So other threads first find the front, and then
-     * load the rows that make_plan reads. While either is running, return and try again in the next second. */
     if (!prepare_front(group))
         return;
     if (!reads_are_ready(&upkeep->collection_gate, group, prefetch_plan, known_front(group)))

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deletes messages that have expired by a ttl, by the limits of their channel, or by a retention rule. The leader of
- * each slot proposes ordinary deletes with the operator name "retention". So all replicas delete the same messages,
- * whatever their clocks say, and the delete log records the deletes.
+/* Deletes expired messages (../README.md, "How messages expire"). The deletes have the operator name "retention".
  *
  * The leader keeps a schedule in memory: a heap of the channels that are due within AHEAD_MS. A background thread
  * checks the channels that are due, and returns the commands to propose and each channel's next due time. One such
@@ -125,7 +123,6 @@ static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHAN
     return bytes_of(space, 1 + channel.id.len);
 }
 
-/* Takes the item out of the heap, if it is there. It stays in the map. */
 static void remove_from_heap(struct schedule *schedule, struct scheduled_channel *item)
 {
     if (item->is_in_heap)
@@ -150,8 +147,7 @@ static bool has_room(const struct group *group, bool is_due)
 }
 
 /* Schedules the channel for due->due_ms, but not before earliest_ms. If it is already scheduled earlier, it keeps that
- * time. A time more than AHEAD_MS ahead is not scheduled: it only lowers unscheduled_due_ms, so that a later scan finds
- * the channel. */
+ * time. */
 static void schedule_add(struct group *group, const struct msg_due *due, uint64_t earliest_ms, uint64_t cluster_ms)
 {
     struct schedule *schedule = schedule_of(group);
@@ -208,7 +204,6 @@ static void free_item_if_unscheduled(struct group *group, struct channel channel
     }
 }
 
-/* Returns the earliest due time in the heap, or MSG_NEVER if the heap is empty. */
 static uint64_t heap_first_ms(const struct heap *heap)
 {
     return heap_peek(heap) == NULL ? MSG_NEVER : heap_peek(heap)->key;
@@ -235,8 +230,8 @@ static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
     if (schedule->term == 0)
         return;
 
-    /* The delay of MSG_AGAIN_MS keeps a busy channel from being checked more than once a second. Under new rules, any
-     * channel outside the schedule may be due now. Recording that makes begin_scan_if_due start a scan. */
+    /* Under new rules, any channel outside the schedule may be due now. Recording that makes begin_scan_if_due start a
+     * scan. */
     if (due->channel.id.len > 0)
         schedule_add(&node->groups[slot], due, cluster_ms + MSG_AGAIN_MS, cluster_ms);
     else
@@ -297,21 +292,19 @@ static bool propose(struct group *group, const struct command *command)
         return false;
     }
 
-    /* The slot's next step will wait until this position is applied (waits_for_apply). */
     schedule->proposed = pos;
     schedule->proposed_ms = node->now_ms;
     node->upkeep->expiry->proposals_since_wait++;
     return true;
 }
 
-/* Marks the slot's expiry as blocked by damaged rows, and reports them. */
 static void report_damage(struct group *group)
 {
     struct schedule *schedule = schedule_of(group);
     schedule->damage_ms = group->node->now_ms;
     owed_set(&schedule->blocked, group->node->now_ms, "damaged");
 
-    /* While the replica's rows are being replaced by a copy, they are incomplete. That is no damage. */
+    /* While the replica's rows are being replaced by an install, they are incomplete. That is no damage. */
     if (replica_is_complete(group))
         damage_found(group->node, group->slot);
 }
@@ -381,8 +374,7 @@ static void use_step_result(struct group *group)
     if (group->slot == 0)
         rule_copies_set(node, &found->rules);
 
-    /* The ttl index has a row for each message with a ttl. Deleting a message leaves a stale row there. found->drops
-     * lists the stale rows that the step has seen, so propose to remove them. */
+    /* Propose to remove the rows that deleted messages have left in the ttl index. */
     bool are_drops_proposed = true;
     if (found->drops.count > 0)
         are_drops_proposed = propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
@@ -407,7 +399,7 @@ static void use_step_result(struct group *group)
 
 /* Returns whether the error of a step must stop the node. A disk failure always does, and damaged rows never do. Other
  * errors do so only if this node is still the leader of a healthy slot. If it is not, the error can be harmless: its
- * rows may have been replaced by a copy from another node while the step read them. */
+ * rows may have been replaced by an install while the step read them. */
 static bool is_fatal(const struct group *group, enum err err)
 {
     if (err == OK || err == ERR_CORRUPT)
@@ -415,7 +407,6 @@ static bool is_fatal(const struct group *group, enum err err)
     return err == ERR_DISK_FAILED || leads_healthy_slot(group);
 }
 
-/* Called on the loop after step_run. Acts on the step's result, if it still applies. */
 static void step_done(struct node_background_task *task)
 {
     struct expiry *expiry = CONTAINER_OF(task, struct expiry, task);
@@ -442,7 +433,6 @@ static void step_done(struct node_background_task *task)
     arena_clear(&expiry->arena);
 }
 
-/* Called instead of step_done if the node stops first. */
 static void step_forget(struct node_background_task *task)
 {
     CONTAINER_OF(task, struct expiry, task)->is_step_running = false;
@@ -467,7 +457,6 @@ static void end_restore_wait(struct group *group)
     group->awaits_expiry_after_restore = false;
     store_put_slot_value(disk_write_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
 
-    /* Publish the change to other threads, and answer the reads that have waited. */
     group_mark_stats_stale(group);
     group->node->is_publish_due = true;
     read_on_applied(group);
@@ -518,7 +507,7 @@ static void schedule_restart(struct expiry *expiry, struct schedule *schedule, r
     schedule->items = map_new();
     schedule->overflow_due_ms = MSG_NEVER;
     schedule->unscheduled_due_ms = cluster_ms;
-    schedule->running_scan_due_ms = MSG_NEVER; /* no scan is running */
+    schedule->running_scan_due_ms = MSG_NEVER;
 }
 
 /* Begins a scan if none is running, and a channel outside the schedule will soon be due. */
@@ -554,7 +543,6 @@ static bool begin_step(struct group *group)
         schedule_restart(expiry, schedule, group->term, cluster_ms);
     begin_scan_if_due(schedule, cluster_ms);
 
-    /* Reads wait after a restore, until the messages that have expired since the backup are deleted. */
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
     if (!is_scanning && is_backlog_deleted(group))
         end_restore_wait(group);
@@ -575,7 +563,6 @@ static bool begin_step(struct group *group)
     return true;
 }
 
-/* Discards the slot's schedule, and the result of its step if one is running. */
 static void discard_slot(struct expiry *expiry, slot_id slot)
 {
     schedule_discard(expiry, &expiry->slots[slot]);
@@ -605,7 +592,6 @@ void expiry_turn(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
 
-    /* Reschedule the channels that newly applied commands have made due earlier. */
     update_time(node);
     msg_take_due(node->msg, on_due_earlier, node);
 
@@ -614,8 +600,7 @@ void expiry_turn(struct node *node)
     if (node->is_failed || node->has_begun_drain || !time_is_trusted(node))
         return;
 
-    /* Limit the commands in flight. After many proposals, start no step until current_slot, the slot of the latest
-     * step, has applied its commands, or a second has passed. */
+    /* Limit the commands in flight. current_slot is the slot of the latest step. */
     if (expiry->proposals_since_wait >= PROPOSALS_BEFORE_WAIT) {
         if (waits_for_recent_apply(&node->groups[expiry->current_slot]))
             return;
@@ -645,8 +630,6 @@ void expiry_each_second(struct node *node)
         struct schedule *schedule = &expiry->slots[i];
         bool is_leader = group->role == RAFT_LEADER;
 
-        /* A schedule is valid only in the Raft term in which this node has built it as the leader. Term 0 means that
-         * there is no schedule. */
         if (schedule->term != 0 && (!leads_healthy_slot(group) || schedule->term != group->term))
             discard_slot(expiry, i);
 
@@ -677,7 +660,6 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct expiry *expiry = node->upkeep->expiry;
     uint64_t cluster_ms = node_time_ms(node);
 
-    /* If expiry is blocked because the slot is damaged or undecided, report for how long. */
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->blocked, node->now_ms);
 
     /* Nothing expires while the cluster time is in doubt. That problem has its own alarm. */

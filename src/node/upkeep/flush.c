@@ -45,8 +45,6 @@ static void flush_run(struct node_background_task *task)
     FAILPOINT("flush.end");
 }
 
-/* Called on the node's event loop after flush_run. Schedules a retry if the disk was full. Any other error stops the
- * node. */
 static void flush_done(struct node_background_task *task)
 {
     struct flush *flush = CONTAINER_OF(task, struct flush, task);
@@ -63,7 +61,6 @@ static void flush_done(struct node_background_task *task)
     }
 }
 
-/* Called instead of flush_done if the node stops first. */
 static void flush_forget(struct node_background_task *task)
 {
     CONTAINER_OF(task, struct flush, task)->is_busy = false;
@@ -73,8 +70,6 @@ void flush_tick(struct node *node)
 {
     struct flush *flush = node->upkeep->flush;
 
-    /* Normally the store says when a flush is due. If the last flush found the disk full, retry_ms is set, and the next
-     * attempt is due at that time. */
     bool is_due = flush->retry_ms != 0 ? node->now_ms >= flush->retry_ms : store_is_flush_due(node->store);
     if (flush->is_busy || !is_due)
         return;

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides when the rows that describe an old delete job may be removed. Each slot has one such row, and the job's
- * certificate is built from all of them. So no slot may remove its row while any slot still awaits the job. A slot
- * awaits a job until the purge in that slot is proven, and a client has had time to fetch the certificate.
+ * certificate is built from all of them. So no slot may remove its row while any slot still awaits the job.
  *
  * A *poll* asks all slots, one after the other, with linearizable reads. One poll serves all slots that this node
  * leads, and runs only if one of them has an old job. Each slot lists the jobs that it awaits, and the result is the
@@ -63,7 +62,6 @@ struct job_poll {
 
 static void ask_slot(struct job_poll *poll);
 
-/* Resets the state for a new poll, which begins with slot 0. The caller then calls ask_slot. */
 static void begin_poll(struct job_poll *poll)
 {
     /* Each slot has asked about its old jobs up to the log index for_next_poll (job_poll_request). Freeze that index
@@ -83,7 +81,6 @@ static void begin_poll(struct job_poll *poll)
     poll->spent_ms = 0;
 }
 
-/* Called when all slots have answered. Stores the result, from which each slot decides which old jobs it may remove. */
 static void end_poll(struct job_poll *poll)
 {
     struct node *node = poll->node;
@@ -126,7 +123,6 @@ static void read_awaited_jobs(struct node_background_task *background)
     arena_done(&arena);
 }
 
-/* Frees the call's result, and allows the next read. Also called instead of read_done if the node stops first. */
 static void release_read(struct node_background_task *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
@@ -134,8 +130,7 @@ static void release_read(struct node_background_task *background)
     poll->is_reading = false;
 }
 
-/* Called on the loop after read_awaited_jobs. Asks for the next page or the next slot, or ends the poll. If the read has
- * failed, job_poll_each_second repeats it. */
+/* If the read has failed, job_poll_each_second repeats it. */
 static void read_done(struct node_background_task *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
@@ -153,9 +148,6 @@ static void read_done(struct node_background_task *background)
         ask_slot(poll);
 }
 
-/* Called when the call of ask_slot has ended. If it has succeeded, the answer can now be read, from this node's replica
- * or from another node's reply, and a background thread does that. If it has failed, job_poll_each_second asks the slot
- * again. */
 static void on_call_done(struct node_call *call, void *arg)
 {
     struct job_poll *poll = arg;
@@ -167,8 +159,6 @@ static void on_call_done(struct node_call *call, void *arg)
         release_read(&poll->background);
 }
 
-/* Starts the read that asks poll->asked_slot which jobs it awaits. on_call_done gets the outcome. If the read cannot
- * be started, job_poll_each_second tries again. */
 static void ask_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
@@ -184,8 +174,6 @@ static void ask_slot(struct job_poll *poll)
                            .arg = poll,
                            .read = {.consistency = NODE_LINEARIZABLE, .queries = &poll->query, .queries_count = 1}};
 
-    /* Start timing the wait for this slot. If no answer comes, the metrics show the delay, with "replica_behind" as its
-     * cause. */
     owed_set(&poll->answer_wait, node->now_ms, "replica_behind");
     poll->asked_ms = node->now_ms;
     poll->is_reading = true;
@@ -193,7 +181,6 @@ static void ask_slot(struct job_poll *poll)
         poll->is_reading = false;
 }
 
-/* Begins a poll if one is wanted, or repeats a read that has failed. */
 void job_poll_each_second(struct node *node)
 {
     struct job_poll *poll = node->upkeep->job_poll;

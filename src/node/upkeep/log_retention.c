@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes old entries from a slot's Raft log. Each replica does this independently.
+/* Compacts a slot's Raft log by removing old entries. Each replica does this independently.
  *
  * A replica keeps the largest of: log_keep_applied entries before the applied index, all entries of the last
  * log_keep_hours, and log_min_keep entries. log_max_bytes is the upper bound. Entries that are not applied yet
@@ -12,9 +12,7 @@
  * Ages and sizes come from samples: now and then the applied index is recorded with the time and the log's size. A
  * compaction by age or size ends at a sample. After a start, samples for the existing log are estimated from a few
  * of its entries. One compaction removes at most NODE_COMPACT_MAX_ENTRIES, as part of a batch that is written
- * anyway.
- *
- * A compaction is here the removal of the oldest entries of a Raft log, not one of RocksDB. */
+ * anyway. */
 #include <stdio.h>
 
 #include "base/alloc.h"
@@ -155,7 +153,7 @@ static raft_index removable_by_age(const struct group *group, uint64_t time_ms)
 {
     const struct slot_upkeep *upkeep = upkeep_of(group);
     uint64_t keep_ms = group->node->options.log_keep_hours * 3600000ull;
-    if (keep_ms == 0) /* no entry is kept for its age */
+    if (keep_ms == 0)
         return group->applied;
 
     raft_index through = 0;
@@ -170,7 +168,7 @@ static raft_index required_by_size(const struct group *group)
 {
     const struct slot_upkeep *upkeep = upkeep_of(group);
     uint64_t max_bytes = group->node->options.log_max_bytes;
-    if (max_bytes == 0) /* no limit */
+    if (max_bytes == 0)
         return 0;
 
     /* Find the oldest sample after which the rest of the log fits. upkeep->log_bytes counts all appended bytes,
@@ -206,7 +204,7 @@ static raft_index target_by_options(const struct group *group, uint64_t time_ms)
 static raft_index limit_to_removable(const struct group *group, raft_index to, const char **ret_why)
 {
     *ret_why = NULL;
-    raft_index needed_after = sender_pinned_index(group); /* UINT64_MAX if no install needs entries */
+    raft_index needed_after = sender_pinned_index(group);
     if (to > group->applied) {
         to = group->applied;
         *ret_why = "not_applied";
@@ -286,7 +284,7 @@ void group_log_remove_applied(struct group *group, struct store_batch *batch)
         return;
 
     store_compact_prefix(batch, group->slot, to, term);
-    remove_configs(group, to); /* adds to the same batch */
+    remove_configs(group, to);
 }
 
 /* Gets the slot's entries out of the oldest log file when the files have grown too large, so that this file can be
@@ -335,8 +333,7 @@ static uint64_t min_entries_to_remove(const struct group *group, bool is_urgent)
     return MIN(options->log_min_keep / 4 + 1, (uint64_t)NODE_COMPACT_MIN_ENTRIES);
 }
 
-/* Keeps the slot's Raft log from growing forever: decides how many old entries can be removed, and starts a compaction
- * if there are enough. Also saves the commit index, for use after a restart. */
+/* Starts a compaction if enough old entries can be removed. Also saves the commit index. */
 void group_log_each_second(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
@@ -355,17 +352,13 @@ void group_log_each_second(struct group *group, uint64_t time_ms)
     if (is_empty || group_log_is_compacting(group) || is_being_reset(group))
         return;
 
-    /* After a start, sample_applied first estimates samples for the existing log, which reads from the disk. With many
-     * slots, that could hold up the event loop. So try again later if the loop's current iteration, which began at
-     * now_ms, has already taken SAMPLING_MS. */
+    /* After a start, sample_applied first estimates samples for the existing log, which reads from the disk. */
     bool must_estimate_samples = upkeep->samples_count == 0 && count_from_before_start(group) > 0;
     if (must_estimate_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     sample_applied(group, time_ms);
     end_installs_if_log_too_large(group);
 
-    /* The log should be removed up to `target`. But entries must stay while they are not applied, or an install needs
-     * them. In that case, `removable` is lower than `target`, and blocked_by names the reason. */
     const char *blocked_by;
     raft_index by_options = target_by_options(group, time_ms);
     raft_index target = MAX(must_go_through, by_options);
@@ -441,9 +434,8 @@ static void subtract_compacted_bytes(struct group *group, raft_index to)
         return;
     }
 
-    /* With samples, log_bytes is a running total that never shrinks. The first sample has the total at the base, and
-     * the size of the log is the difference. So move that sample to the new base. For example, with samples of 1000
-     * bytes at index 10 and 3000 at index 20, a compaction through 15 makes the first one 2000 bytes at index 15. */
+    /* Move the first sample to the new base (see group_log_bytes). For example, with samples of 1000 bytes at index 10
+     * and 3000 at index 20, a compaction through 15 makes the first one 2000 bytes at index 15. */
     drop_obsolete_samples(upkeep, to);
     struct group_log_sample *first = &upkeep->samples[0];
     first->bytes += removed_bytes(*first, upkeep->samples_count > 1 ? upkeep->samples[1] : end, to);
@@ -471,7 +463,6 @@ void group_log_compacted(struct group *group, raft_index to)
     group_mark_dirty(group);
     group_mark_stats_stale(group);
 
-    /* Continue the explicit requests to shorten the log (NODE_CALL_COMPACT) that have waited for this compaction. */
     group_log_run_compact_calls(group);
 }
 
@@ -499,8 +490,8 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
 
 /* ---- an operator's request ------------------------------------------------------------------- */
 
-/* Handles an operator's request to compact the slot's log on this node. Computes the last index to remove, and queues
- * the request (`call`). group_log_run_compact_calls removes the entries, and answers the request. */
+/* Computes the last index that an operator's call removes on this node, and queues the call for
+ * group_log_run_compact_calls. */
 static void compact_replica(struct group *group, struct node_call *call)
 {
     /* The operator can spare the newest `keep` applied entries, and all after through_index (0: not given). */
@@ -508,7 +499,7 @@ static void compact_replica(struct group *group, struct node_call *call)
     if (call->compact.through_index != 0 && call->compact.through_index < to)
         to = call->compact.through_index;
 
-    call->priv.index = to; /* where group_log_run_compact_calls stops */
+    call->priv.index = to;
     call->priv.stage = WAITER_PENDING;
 
     /* Prepare the result, with the log's first index before the compaction. end_compact_call fills in the rest. */
@@ -527,7 +518,7 @@ static void compact_replica(struct group *group, struct node_call *call)
 
 void group_log_compact(struct group *group, struct node_call *call)
 {
-    if (call->priv.is_part) { /* this member's part of the call to all members */
+    if (call->priv.is_part) {
         compact_replica(group, call);
         return;
     }

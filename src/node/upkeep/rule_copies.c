@@ -63,7 +63,6 @@ static void end_call(struct copy_call *sent, bool is_applied)
     free(sent);
 }
 
-/* Called when the call of send_copy has ended. */
 static void on_done(struct node_call *call, void *arg)
 {
     node_call_free_result(call);
@@ -90,13 +89,11 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
         end_call(sent, /* is_applied */ false);
 }
 
-/* Called once a second. On the leader of slot 0, sends the rules to the slots that are not known to have them. */
 void rule_copies_each_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
-    /* The metrics show how long a slot has waited for the current rules. Start or stop that timer for each slot. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool is_owed = is_leader && copies->slots[i].revision < copies->revision;
         owed_set(&copies->slots[i].owed, node->now_ms, is_owed ? "rules_missing" : NULL);
@@ -121,7 +118,6 @@ void rule_copies_each_second(struct node *node)
     }
 }
 
-/* Reports the slots that lack the newest rules to *ret, as overdue work of expiry. */
 void rule_copies_offer(const struct node *node, struct node_metrics *ret)
 {
     for (uint32_t i = 0; i < node->groups_count; i++)

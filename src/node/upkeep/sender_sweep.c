@@ -2,9 +2,8 @@
 /* Removes, in the background, the names of users who have no message left in a channel. This file schedules the search
  * for their user rows, and proposes the DROP_SENDERS commands that remove them (msg/apply/senders.c).
  *
- * Time is divided into periods, whose length is the option erasure.deadline. The leader of a slot sweeps the slot once
- * in each period. A node sweeps one slot at a time, in short steps that take turns with other background deletes. A
- * sweep that is interrupted begins again.
+ * Time is divided into periods of erasure.deadline, and a slot is swept once in each. A sweep that is interrupted
+ * begins again.
  *
  * A DROP_SENDERS command contains names, and is stored in the Raft log. Suppose that a sweep reads a name, and a
  * DELETE_JOB or FORGET entry then erases that name. The sweep's command would write the name to disk again, while the
@@ -27,8 +26,8 @@
 enum { PROPOSALS_PER_WAIT = 4 };
 
 struct swept_slot {
-    /* Cluster time is divided into periods of erasure.deadline. They are shifted by a random time, so that the slots
-     * are not due together, and a node that restarts at the same time each day does not always miss the same one. */
+    /* The periods are shifted by a random time, so that the slots are not due together, and a node that restarts at the
+     * same time each day does not always miss the same one. */
     uint64_t period_shift;
     uint64_t period;           /* in which the last complete sweep began, or in which this node started */
     raft_index swept_at_index; /* the applied index when that sweep began; 0: no sweep, or it has met damage */
@@ -59,8 +58,7 @@ static bool may_sweep(const struct group *group)
     return group->role == RAFT_LEADER && !group->is_undecided && !replica_is_halted(group);
 }
 
-/* Whether the sweep can continue. In another term, the rows that it has read may have been replaced by a copy from
- * another node. */
+/* Whether the sweep can continue. In another term, the rows that it has read may have been replaced by an install. */
 static bool can_continue(const struct sender_sweep *sweep, const struct group *group)
 {
     return may_sweep(group) && raft_current_term(group->raft) == sweep->term;
@@ -74,7 +72,6 @@ static void end_sweep(struct sender_sweep *sweep)
 
 /* ---- which slot is due ----------------------------------------------------------------------- */
 
-/* Returns the number of the slot's current period. */
 static uint64_t current_period(const struct node *node, const struct swept_slot *slot)
 {
     uint64_t length_ms = MAX(node->options.erase_deadline_ms, 1);
@@ -100,13 +97,11 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     sweep->awaited_index = 0;
     sweep->proposed_since_wait = 0;
 
-    /* last_name_removal is the log index of the last entry that erases names. The sweep proposes nothing until that
-     * entry is applied (see the top of this file). This node tracks only the entries that it has proposed itself, and
-     * an earlier leader may have proposed others. So assume that the log's last entry erases names. */
+    /* This node tracks only the removals of names that it has proposed itself, and an earlier leader may have proposed
+     * others. So assume that the log's last entry erases names. */
     group->last_name_removal = status.last.index;
 }
 
-/* Begins to sweep the next slot that is due, if there is one. */
 static void begin_next_due_sweep(struct node *node, struct sender_sweep *sweep)
 {
     for (uint32_t i = 1; i <= node->groups_count; i++) {
@@ -134,7 +129,6 @@ static void init_periods(const struct node *node, struct sender_sweep *sweep)
     sweep->has_periods = true;
 }
 
-/* Begins a sweep if none is running and a slot is due. */
 void sender_sweep_each_second(struct node *node)
 {
     struct sender_sweep *sweep = node->upkeep->sender_sweep;
@@ -150,7 +144,6 @@ void sender_sweep_each_second(struct node *node)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-/* Returns the command that the last step has found. */
 static struct command command_of(const struct sender_sweep *sweep)
 {
     return (struct command){.kind = COMMAND_DROP_SENDERS, .drop_senders = sweep->found.command};
@@ -172,8 +165,7 @@ static void step_run(struct node_background_task *task)
 /* Proposes the command that a step has found. If it is not proposed, the next step finds it again. */
 static void propose(struct sender_sweep *sweep, struct group *group)
 {
-    /* If an entry that erases names was not yet applied when the step read its rows, the command could put an erased
-     * name back into the log. Drop the command, and repeat the step once that entry is applied. */
+    /* The command could put an erased name back into the log (see the top of this file). */
     if (sweep->found.applied_index < group->last_name_removal) {
         sweep->awaited_index = group->last_name_removal;
         return;
@@ -186,8 +178,7 @@ static void propose(struct sender_sweep *sweep, struct group *group)
         return;
     }
 
-    /* Confirm the command, so that the next step searches beyond these names. After PROPOSALS_PER_WAIT commands, pause
-     * until they are applied, so that clients' commands queue behind only a few. */
+    /* Confirm the command, so that the next step searches beyond these names. */
     msg_sweep_confirm(sweep->search);
     sweep->proposed_since_wait++;
     if (sweep->proposed_since_wait == PROPOSALS_PER_WAIT) {
@@ -196,8 +187,6 @@ static void propose(struct sender_sweep *sweep, struct group *group)
     }
 }
 
-/* Called on the node's event loop after step_run. Proposes the step's command, or ends the sweep and begins the next
- * one. */
 static void step_done(struct node_background_task *task)
 {
     struct sender_sweep *sweep = CONTAINER_OF(task, struct sender_sweep, task);
@@ -230,7 +219,6 @@ static void step_done(struct node_background_task *task)
     }
 }
 
-/* Called instead of step_done if the node stops first. */
 static void step_forget(struct node_background_task *task)
 {
     CONTAINER_OF(task, struct sender_sweep, task)->is_busy = false;

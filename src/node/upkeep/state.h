@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private state and functions of src/node/upkeep. upkeep.h has the overview. Thread: loop. */
+/* Private state and functions of src/node/upkeep. Thread: loop. */
 #ifndef NODE_UPKEEP_STATE_H
 #define NODE_UPKEEP_STATE_H
 

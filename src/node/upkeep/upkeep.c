@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state of the maintenance tasks, and runs them once a second. upkeep.h has the overview.
- *
- * This file also checks the commands that the tasks want to add to a Raft log, such as deletes of expired messages. A
- * command that needs a damaged row blocks the log until another replica has repaired the row. If this node is the
- * slot's only voter, no repair would come, so the check refuses the command. */
+/* Creates the state of the maintenance tasks, and runs them once a second. Also checks the commands that they want to
+ * propose. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -76,7 +73,6 @@ bool upkeep_leads_any(const struct node *node)
     return false;
 }
 
-/* Runs the maintenance tasks: first those of single slots, then those of the whole node. Called once a second. */
 void upkeep_each_second(struct node *node)
 {
     struct upkeep *upkeep = node->upkeep;
@@ -108,11 +104,10 @@ void upkeep_each_second(struct node *node)
 
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
 {
-    consumer_lag_offer(node, ret); /* deletes that a reader of the change feed has not confirmed */
-    rule_copies_offer(node, ret);  /* slots that lack the newest retention rules */
-    job_poll_offer(node, ret);     /* old delete jobs that cannot be removed, because a slot does not answer */
+    consumer_lag_offer(node, ret);
+    rule_copies_offer(node, ret);
+    job_poll_offer(node, ret);
 
-    /* For each slot: the removal of old Raft log entries, of old records of deletes, and of expired messages. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_upkeep *slot = &node->upkeep->slots[i];
         overdue_offer_owed(ret, NODE_WORK_RAFT_LOG, (int32_t)i, &slot->raft_log, node->now_ms);

@@ -1,15 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Periodic maintenance. Most of it removes what a slot no longer needs:
- *
- *   log_retention.c          entries of the Raft log
- *   delete_log_collection.c  old records of the delete log
- *   job_poll.c               asks all slots whether old delete jobs may be removed with those records
- *   expiry.c                 messages beyond their ttl or the limits of their channel
- *   dedup_generation.c       old records of client_msg_no
- *   sender_sweep.c           the names of senders who have no message left in a channel
- *
- * flush.c writes rows from memory to SST files. consumer_lag.c measures the lag of consumers. rule_copies.c copies the
- * retention rules to all slots. current.c records when each replica was last up to date.
+/* Periodic maintenance. Most of it removes what a slot no longer needs.
  *
  * The loop calls a function *_turn in each turn, *_tick at each tick, and *_each_second once a second. Thread: loop. */
 #ifndef NODE_UPKEEP_H
@@ -27,9 +17,7 @@ void upkeep_each_second(struct node *node);
 /* Reports the maintenance that is late to *ret, which keeps the most overdue item of each kind (health/overdue.h). */
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret);
 
-/* Checks that the rows that a delete needs are readable, before the delete is proposed. Does nothing unless this
- * node is the slot's only voter: if a command in the log needed a damaged row, such a slot would halt, because no other
- * replica could repair it.
+/* As upkeep_check_command, for a delete.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED. Thread: any */
 MUST_USE enum err upkeep_check_delete(const struct group *group, struct channel channel, const struct range *ranges,
                                       uint32_t ranges_count, struct why *why);
