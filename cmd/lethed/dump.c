@@ -93,7 +93,6 @@ static void put_channel(struct buf *line, struct channel channel)
 
 /* ---- rows: one function per kind, for a slot ----------------------------------------------------- */
 
-/* Prints one line for each message of the slot. */
 static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_slot_messages(dump->store, /* snapshot */ NULL, slot);
@@ -126,7 +125,6 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each channel of the slot. */
 static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
 {
     const struct channel from_start = {0, BYTES_NONE};
@@ -180,7 +178,6 @@ static enum err dump_deleted_ranges(struct dump *dump, uint32_t slot, struct why
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each record of the slot's delete log. */
 static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_delete_log(dump->store, /* snapshot */ NULL, slot, /* channel */ NULL,
@@ -209,7 +206,6 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each dedup row of the slot. */
 static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_dedup(dump->store, /* snapshot */ NULL, slot);
@@ -237,7 +233,6 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each user row of the slot. */
 static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_user_channels(
@@ -265,10 +260,8 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each delete job that the slot has recorded. */
 static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *why)
 {
-    /* "held": the job has ended, but a legal hold has protected some messages or channels from it. */
     static const char *const states[DELETE_JOB_STATES] = {"running", "done", "cancelled", "held"};
     struct store_iter *iter = store_iter_delete_jobs(dump->store, /* snapshot */ NULL, slot);
     struct buf *line = &dump->line;
@@ -292,7 +285,6 @@ static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *w
     return err != OK ? err : iter_err;
 }
 
-/* Prints all rows of a slot, one kind after the other. */
 static enum err dump_rows(struct dump *dump, uint32_t slot, struct why *why)
 {
     static enum err (*const dump_functions[])(struct dump *, uint32_t, struct why *) = {
@@ -362,7 +354,6 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     return write_line(dump, why);
 }
 
-/* Prints the first line: the cluster and the node that the store belongs to. */
 static enum err dump_identity(struct dump *dump, struct why *why)
 {
     const struct store_identity *identity = store_identity(dump->store);

@@ -112,13 +112,12 @@ static void restart_process(char **argv)
 /* The node calls this when it cannot continue. Ends the process, or restarts it. arg is argv. May run on any thread. */
 static void on_fatal(enum err err, const char *text, void *arg)
 {
-    /* ERR_REPLACED: a cluster was restored from a backup while the original still runs. They must not both serve, so
-     * this node stops. A restart would not help, and systemd attempts none after this exit code. */
+    /* After ERR_REPLACED, a restart would not help, and systemd attempts none after this exit code. */
     if (err == ERR_REPLACED)
         _exit(LETHED_BAD_INPUT);
 
     /* ERR_REOPEN: the store has met a damaged file, and refuses all writes until it is opened again. The new process
-     * does that. restart_process returns only if it has failed. */
+     * does that. */
     if (err == ERR_REOPEN) {
         log_error("lethed", "a table is damaged: restarting the process without compactions", "detail=%s",
                   LOG_QUOTED(text));
@@ -156,15 +155,10 @@ static void serve_until_stop_signal(struct signal_source *signals, struct runnin
         if (event == SIGNAL_STOP)
             return;
 
-        /* The logger suppresses lines that repeat too often. Let it say how many it has left out. */
         log_report_repeats(/* at_exit */ false);
 
-        /* Before a restart, an operator can ask over HTTP whether the node's present configuration would let it start
-         * again. If a request is waiting for that check, run it now. */
         restart_check_if_asked(running);
 
-        /* SIGHUP reloads the configuration, the tokens and the TLS certificates. Without a signal, only the tokens and
-         * the certificates are reloaded, if their files have changed. */
         if (event == SIGNAL_RELOAD) {
             notify_manager(NOTIFY_RELOADING);
             reload(running);
@@ -187,8 +181,6 @@ struct stop_watchdog {
     uint32_t seconds_left;
 };
 
-/* The watchdog's thread: waits until the shutdown has finished, and ends the process if its seconds run out first.
- * arg is the struct stop_watchdog. */
 static void watchdog_run(void *arg)
 {
     struct stop_watchdog *watchdog = arg;
@@ -220,7 +212,6 @@ static void stop_http_and_node(struct running *running)
     config_view_free(running->config_view); /* the server has borrowed it until now */
     node_stop(running->node, timeout_ms);
 
-    /* The shutdown has finished in time: end the watchdog. */
     mutex_lock(&watchdog.lock);
     watchdog.has_stopped = true;
     mutex_unlock(&watchdog.lock);
@@ -235,7 +226,7 @@ static void stop_http_and_node(struct running *running)
 static enum err start_node(struct running *running, struct node_member *members, struct why *why)
 {
     setup_members(running->config, members);
-    node_on_fatal(on_fatal, running->argv); /* on_fatal needs argv to restart the process */
+    node_on_fatal(on_fatal, running->argv);
     struct node_options options = setup_node(running->config, members);
     enum err err = node_start(&options, &running->node, why);
 
@@ -260,7 +251,6 @@ static int run_daemon(int argc, char **argv, struct config *config)
     struct running running = {.argc = argc, .argv = argv, .config = config};
     struct why why = {0};
 
-    /* Prepare what GET /v1/admin/config shows. */
     running.config_view = config_view_new(config, /* next */ NULL);
     setup_log(config);
     for (size_t i = 0; i < config->warnings.count; i++)

@@ -12,7 +12,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Returns the value of an option as text, allocated in `texts`. */
 static const char *option_text(const struct config *config, enum config_option option, struct arena *texts)
 {
     struct buf value = BUF_INIT;
@@ -112,7 +111,7 @@ static enum err load_set(struct running *running, enum file_set set, struct why 
         return http_reload_tokens(running->http, why);
     if (set == FILES_HTTP_TLS)
         return http_reload_certificate(running->http, why);
-    return node_reload(running->node, why); /* FILES_CLUSTER_TLS */
+    return node_reload(running->node, why);
 }
 
 /* Loads a set of files, and records its stamp as the one in use. The stamp is taken first, so that the next poll
@@ -187,7 +186,6 @@ void reload_changed_files(struct running *running)
                   option_names[set], LOG_QUOTED(why.text));
     }
 
-    /* If a set has failed, raise the alarm stale_credentials with the collected text. Otherwise end the alarm. */
     node_set_stale_credentials(running->node, alarm_text.len > 0 ? buf_string(&alarm_text) : NULL);
     buf_done(&alarm_text);
 }

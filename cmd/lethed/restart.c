@@ -66,7 +66,6 @@ static void get_listen_options(const struct config *config, struct listen_option
     ret[2] = (struct listen_option){"cluster.listen", config->members_count > 0 ? config->cluster_listen : ""};
 }
 
-/* Returns the port of "host:port", or 0 if the address is empty. */
 static unsigned long port_of(const char *address)
 {
     const char *colon = strrchr(address, ':');
@@ -148,7 +147,7 @@ static enum err check_restart(const struct running *running, struct why *why)
 
 void restart_check_if_asked(const struct running *running)
 {
-    if (!http_begin_restart_check(running->http)) /* no request waits for the check */
+    if (!http_begin_restart_check(running->http))
         return;
 
     struct why why = {0};

@@ -48,19 +48,16 @@ static enum err add_path(const struct flag *flag, const char *text, struct why *
     return OK;
 }
 
-/* Handles one --undo: adds the id of a delete or a job. */
 static enum err add_undo(const struct flag *flag, const char *text, struct why *why)
 {
     return undo_ids_add(flag->target, bytes_of_string(text), why);
 }
 
-/* Handles --undo-from: adds the ids in the file whose path is `text`. */
 static enum err add_undo_file(const struct flag *flag, const char *text, struct why *why)
 {
     return undo_ids_add_file(flag->target, text, why);
 }
 
-/* Handles --hold: stores the name of the legal hold, and checks it. */
 static enum err set_hold(const struct flag *flag, const char *text, struct why *why)
 {
     struct bytes *hold = flag->target;
@@ -352,7 +349,6 @@ int lethed_restore(int argc, char **argv)
         return code;
     }
 
-    /* sources.items is a fixed array, which open_sources fills below. */
     const struct msg_undo deletes_to_undo = undo_ids_get(&arguments.undo);
     struct restore_options options = {.sources = sources.items,
                                       .feature_level = wire_feature_level(),

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements setup.h. An option that is not set is an empty string. */
+/* Converts the configuration. An option that is not set is an empty string. */
 #include "setup.h"
 
 #include "base/alloc.h"
@@ -124,7 +124,6 @@ struct http_options setup_http(const struct config *config)
     return options;
 }
 
-/* Checks that the tokens file is valid, by loading it and dropping the result. */
 static enum err check_tokens(const struct config *config, struct why *why)
 {
     struct tokens *tokens = NULL;
@@ -135,8 +134,6 @@ static enum err check_tokens(const struct config *config, struct why *why)
     return err;
 }
 
-/* Checks that the TLS files for connections between nodes can be loaded. `expired` says whether an expired
- * certificate is an error. */
 static enum err check_cluster_tls(const struct config *config, enum setup_expired expired, struct why *why)
 {
     const struct net_tls_files files = {config->cluster_tls_authority, config->cluster_tls_certificate,
@@ -151,8 +148,6 @@ static enum err check_cluster_tls(const struct config *config, enum setup_expire
     return err;
 }
 
-/* Checks that the TLS certificate and key of the HTTP server can be loaded. `expired` says whether an expired
- * certificate is an error. */
 static enum err check_http_tls(const struct config *config, enum setup_expired expired, struct why *why)
 {
     struct tls *tls = NULL;

@@ -25,7 +25,6 @@ bool subcommand_parse(const struct subcommand *command, int argc, char **argv, i
     bool is_help = false;
     struct why why = {0};
 
-    /* Copy the flags, and add --help as the last one. */
     size_t count = command->flags_count + 1;
     struct flag *flags = alloc_array(count, sizeof(*flags));
     memcpy(flags, command->flags, command->flags_count * sizeof(*flags));

@@ -77,7 +77,6 @@ static enum err add_line_to_file(const char *path, const char *name, struct byte
         buf_append_string(&text, "\n");
     buf_append(&text, line.data, line.len);
 
-    /* The new text is parsed only to check it. */
     if (err == OK)
         err = tokens_parse(path, buf_bytes(&text), &tokens, why);
     if (err == OK)
@@ -111,7 +110,6 @@ static enum err create_token(const struct token_options *options, struct why *wh
         err = why_set(why, ERR_IO, "cannot write to standard output");
     buf_done(&line);
 
-    /* Without --file, standard output has the line, so the token goes to standard error. */
     if (err == OK && !options->from_stdin)
         fprintf(options->file != NULL ? stdout : stderr, "%s\n", token);
     if (err == OK && fflush(stdout) != 0)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `lethed restore` can bring back messages that were deleted by mistake. This file parses the options that name the
- * mistaken deletes (--undo ID, --undo-from FILE), and prints the result for the user (undo.h). */
+/* Parses the options --undo and --undo-from, and prints the result of an undo. */
 #include "undo.h"
 
 #include "base/alloc.h"
