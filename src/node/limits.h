@@ -99,7 +99,7 @@ enum {
     NODE_PURGE_RETRY_MS = 500,          /* interval at which a purge checks whether old files are gone */
     NODE_PURGE_SNAPSHOT_MS = 50,        /* interval at which a purge checks whether older snapshots are closed */
     NODE_PURGE_GATHER_MS = 2000,        /* an urgent purge waits this long for erasures that are still running */
-    NODE_PURGE_TURN_MS = 10000,         /* longest time that a routine pass has priority over an urgent one */
+    NODE_PURGE_PRIORITY_MS = 10000,     /* longest time that a routine pass has priority over an urgent one */
     NODE_PURGE_PAUSE_MS = 60000,        /* pause after a purge has failed */
     NODE_PURGE_DROPPED_MS = 60000,      /* the messages of a removed replica are purged after this time */
     NODE_PURGE_UNDATED_MS = 60000,      /* deletes of unknown age are purged after this time */

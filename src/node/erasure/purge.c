@@ -147,10 +147,10 @@ static void end_pass(struct node *node, struct pass *pass)
     pass->has_key_ranges = false;
 
     /* A series of urgent passes could keep a routine pass paused forever. So after an urgent pass, the routine pass has
-     * priority for as long as the urgent pass took, up to NODE_PURGE_TURN_MS. */
+     * priority for as long as the urgent pass took, up to NODE_PURGE_PRIORITY_MS. */
     if (pass->kind == PASS_URGENT)
         purge->routine_priority_until_ms =
-            node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_TURN_MS);
+            node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_PRIORITY_MS);
     enter_state(node, pass, PASS_IDLE, /* blocked_by */ NULL);
 }
 

@@ -175,18 +175,18 @@ static bool add_all_deletes(struct store *store, struct msg *msg, const struct p
 }
 
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
-                    struct store_purge *purge)
+                    struct store_purge *table_purge)
 {
-    bool covers_everything = add_rows_with_names(store, part, purge);
+    bool covers_everything = add_rows_with_names(store, part, table_purge);
 
-    if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, purge))
+    if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, table_purge))
         part->scope = PURGE_ALL;
     if (part->scope == PURGE_ALL)
-        covers_everything &= add_all_deletes(store, msg, part, max, purge);
+        covers_everything &= add_all_deletes(store, msg, part, max, table_purge);
 
     /* As the last resort, take all rows of the slot. */
     if (!covers_everything || has_unrecorded_rows(store, part)) {
         part->scope = PURGE_ALL;
-        store_purge_add_slot(purge, part->slot);
+        store_purge_add_slot(table_purge, part->slot);
     }
 }

@@ -86,7 +86,7 @@ bool purge_is_saving(const struct node *node, enum pass_kind kind);
 /* Adds the key ranges of the part's deletes to table_purge. Adds the whole slot instead if there are about `max` ranges
  * or more. Sets part->scope to PURGE_ALL if the ranges cover all deletes. */
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
-                    struct store_purge *files);
+                    struct store_purge *table_purge);
 
 /* The channels that the erasures of a part cover. */
 struct erased_channels {

@@ -48,7 +48,7 @@ static bool has_recorded_incarnation(const struct node *node, node_id id)
 
 /* Whether the replica on node `id` has caught up: it is up, and has stored and applied nearly the whole log. `status`
  * is that of this node, which leads the slot, and whose own replica always counts. */
-static bool is_complete(const struct group *group, const struct raft_status *status, node_id id)
+static bool has_caught_up(const struct group *group, const struct raft_status *status, node_id id)
 {
     if (id == status->self)
         return true;
@@ -76,7 +76,7 @@ static bool is_damaged(const struct raft_status *status, node_id id)
 
 static bool may_become_voter(const struct group *group, const struct raft_status *status, node_id id)
 {
-    return is_complete(group, status, id) && !is_damaged(status, id) && has_recorded_incarnation(group->node, id);
+    return has_caught_up(group, status, id) && !is_damaged(status, id) && has_recorded_incarnation(group->node, id);
 }
 
 static bool is_same_config(const struct raft_config *config, const struct raft_config *target)
@@ -193,10 +193,10 @@ static bool plan_next_step(const struct group *group, const struct raft_status *
 
     /* Step 2: the nodes of the replica set become the voters. Wait until all new ones are ready to vote, and a majority
      * of them have caught up. */
-    uint32_t complete_count = 0;
+    uint32_t caught_up_count = 0;
     for (uint8_t i = 0; i < replica_set->count; i++)
-        complete_count += is_complete(group, status, replica_set->ids[i]);
-    if (unready_count > 0 || complete_count <= replica_set->count / 2u)
+        caught_up_count += has_caught_up(group, status, replica_set->ids[i]);
+    if (unready_count > 0 || caught_up_count <= replica_set->count / 2u)
         return false;
     make_final_config(status, replica_set, &ret->config);
     return !is_same_config(config, &ret->config);
@@ -216,22 +216,22 @@ static bool may_change_config(const struct group *group, const struct raft_statu
 static void assert_is_safe(const struct group *group, const struct raft_status *status, const struct raft_config *next)
 {
     const struct raft_config *config = &status->config;
-    uint32_t complete_count = 0;
+    uint32_t caught_up_count = 0;
     bool has_new_voter = false;
     for (uint8_t i = 0; i < next->voters_count; i++) {
         node_id id = next->voters[i];
-        complete_count += is_complete(group, status, id);
+        caught_up_count += has_caught_up(group, status, id);
         assert_in_tests(!wire_ids_have(next->learners, next->learners_count, id));
         if (id == status->self || wire_ids_have(config->voters, config->voters_count, id))
             continue;
         has_new_voter = true;
         assert(members_has(&group->replica_set, id));
         assert(has_recorded_incarnation(group->node, id));
-        assert(is_complete(group, status, id));
+        assert(has_caught_up(group, status, id));
     }
 
     if (has_new_voter)
-        assert(complete_count > next->voters_count / 2u);
+        assert(caught_up_count > next->voters_count / 2u);
 }
 
 /* Proposes the slot's next configuration, if there is one. If Raft refuses it, the caller tries again a second later.
@@ -273,7 +273,7 @@ static void transfer_leadership(struct group *group, const struct raft_status *s
     for (uint32_t i = 0; i < status->peers_count; i++) {
         const struct raft_progress_status *peer = &status->peers[i];
 
-        bool can_lead = peer->may_lead && is_complete(group, status, peer->peer);
+        bool can_lead = peer->may_lead && has_caught_up(group, status, peer->peer);
         bool should_lead = table_may_lead(group->node, peer->peer) && balance_may_hand_over_to(group->node, peer->peer);
         if (!can_lead || !should_lead)
             continue;
@@ -292,7 +292,7 @@ static void update_reliance(struct group *group, const struct raft_status *statu
 {
     bool has_only_copy = group_is_only_voter(group);
     for (uint32_t i = 0; i < status->peers_count; i++)
-        has_only_copy &= !is_complete(group, status, status->peers[i].peer);
+        has_only_copy &= !has_caught_up(group, status, status->peers[i].peer);
 
     /* The reliance is also set at each change of the configuration (state/group.c). Between such changes, it can change
      * only for a sole voter with learners, as these catch up or fall behind. */
@@ -303,7 +303,7 @@ static void update_reliance(struct group *group, const struct raft_status *statu
     group->is_uncopyable &= has_only_copy;
 }
 
-/* Shifts the slot's record of its applied index now, 1 s ago and 2 s ago, for is_complete. Called once a second. */
+/* Shifts the slot's record of its applied index now, 1 s ago and 2 s ago, for has_caught_up. Called once a second. */
 static void record_applied_index(struct group *group)
 {
     struct slot_membership *slot = membership_of(group);
