@@ -758,9 +758,9 @@ void receiver_queue_final_batch(struct group *group, const struct raft_update *u
     struct raftlog_state hard = {update->term, update->vote, update->commit};
     store_put_hard_state(final_batch, group->slot, &hard);
 
-    /* The batch that all slots share (disk_write_batch) may already hold an older hard state of this slot. The disk thread
-     * writes the shared batch after the final batch, so the older state would win. To prevent that, add the new state
-     * to the shared batch too. */
+    /* The batch that all slots share (disk_write_batch) may already hold an older hard state of this slot. The disk
+     * thread writes the shared batch after the final batch, so the older state would win. To prevent that, add the new
+     * state to the shared batch too. */
     store_put_hard_state(disk_write_batch(node), group->slot, &hard);
 
     /* The Raft core has already lifted any quarantine if this is a full install, but not if it is a delta. If there is
