@@ -227,7 +227,7 @@ enum { SLOTS_AT_ONCE = 64, SLOT_VIEW_WAIT_MS = 1000 };
 struct slot_walk {
     struct node_call *calls;         /* in arena; those of the current round of slots */
     uint32_t next_slot, slots_count; /* the slots from next_slot on are not visited yet */
-    uint32_t group_end;              /* the current round has the slots from `next_slot` to group_end - 1 */
+    uint32_t round_end;              /* the current round has the slots from `next_slot` to round_end - 1 */
     struct node_slot *view;          /* buffer for the view of one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leader_view);
     request_handler *on_end;
@@ -273,10 +273,10 @@ static bool copy_view_and_free_result(const struct node_call *call, struct node_
 /* Calls walk->on_slot for each slot of the current round. It passes the leader's view if the leader has answered, and
  * otherwise this node's view. `calls` has the finished requests to the leaders, in the order of the slots. A slot
  * without a leader has no call. */
-static void visit_group(struct request *req, struct slot_walk *walk, const struct node_call *calls, uint32_t count)
+static void visit_round(struct request *req, struct slot_walk *walk, const struct node_call *calls, uint32_t count)
 {
     uint32_t next_call = 0;
-    for (; walk->next_slot < walk->group_end; walk->next_slot++) {
+    for (; walk->next_slot < walk->round_end; walk->next_slot++) {
         if (!copy_local_view_if_slot_exists(req, walk->next_slot, walk->view))
             continue;
 
@@ -293,9 +293,9 @@ static void visit_group(struct request *req, struct slot_walk *walk, const struc
 
 static void continue_walk(struct request *req);
 
-static void on_group_answered(struct request *req)
+static void on_round_answered(struct request *req)
 {
-    visit_group(req, req->state, req->calls, req->calls_count);
+    visit_round(req, req->state, req->calls, req->calls_count);
     continue_walk(req);
 }
 
@@ -306,7 +306,7 @@ static void finish_slot_list(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Asks the leaders of the next round of slots for their views. When they have answered, on_group_answered visits these
+/* Asks the leaders of the next round of slots for their views. When they have answered, on_round_answered visits these
  * slots and calls this function again. After the last slot, runs walk->on_end. */
 static void continue_walk(struct request *req)
 {
@@ -320,9 +320,9 @@ static void continue_walk(struct request *req)
         /* Gather the next round. Only a slot with a leader gets a call. */
         uint32_t calls_count = 0;
         struct node_call *calls = walk->calls;
-        walk->group_end = walk->next_slot;
-        for (; walk->group_end < walk->slots_count && calls_count < SLOTS_AT_ONCE; walk->group_end++) {
-            if (!copy_local_view_if_slot_exists(req, walk->group_end, walk->view))
+        walk->round_end = walk->next_slot;
+        for (; walk->round_end < walk->slots_count && calls_count < SLOTS_AT_ONCE; walk->round_end++) {
+            if (!copy_local_view_if_slot_exists(req, walk->round_end, walk->view))
                 continue;
 
             /* If the reply needs counts that are not in memory, run this function again on a thread that may read the
@@ -330,16 +330,16 @@ static void continue_walk(struct request *req)
             if (walk->needs_counts && retry_if_counts_need_disk(req, walk->view, continue_walk))
                 return;
             if (has_leader_to_ask(walk->view))
-                prepare_view_call(req, &calls[calls_count++], walk->group_end);
+                prepare_view_call(req, &calls[calls_count++], walk->round_end);
         }
 
         if (calls_count > 0) {
-            request_wait_calls(req, calls, calls_count, on_group_answered);
+            request_wait_calls(req, calls, calls_count, on_round_answered);
             return;
         }
 
         /* No slot of the round has a leader, so there is nothing to wait for. */
-        visit_group(req, walk, /* calls */ NULL, /* count */ 0);
+        visit_round(req, walk, /* calls */ NULL, /* count */ 0);
     }
 
     walk->on_end(req);

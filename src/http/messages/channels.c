@@ -139,8 +139,8 @@ struct channels_state {
     bool is_by_time, includes_empty, includes_first_message;
     uint64_t scope;
     struct sort_key previous_page_last; /* from the cursor; has an empty id on the first page */
-    uint32_t first_piece_limit;         /* limit of the first query in each slot */
-    uint32_t piece_limit;               /* limit of the next query in scan.slot */
+    uint32_t first_query_limit;         /* limit of the first query in each slot */
+    uint32_t query_limit;               /* limit of the next query in scan.slot */
     struct kept_key last_read;          /* the last channel that was read in scan.slot */
     struct kept_key bound;              /* this channel and all later ones do not fit on the page */
     /* In a list by name: a slot had too many empty channels to skip, and was read only as far as this channel. So the
@@ -160,7 +160,7 @@ struct channels_state {
 /* The meaning of cursor.numbers. With cursor.name, they give the sort key after which the next page begins. */
 enum { CURSOR_TIME, CURSOR_TYPE };
 enum {
-    PIECE_MIN_ITEMS = 4,   /* added to the limit of a slot's first query */
+    QUERY_MIN_ITEMS = 4,   /* added to the limit of a slot's first query */
     SCOPE_TYPE_STEP = 8192 /* above any slot + 1, so that each pair of type and slot gives another scope */
 };
 
@@ -246,12 +246,12 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 {
     const struct channels_state *state = (const struct channels_state *)scan;
     bool continues_slot = slot == scan->slot && has_key(&state->last_read);
-    (void)limit; /* state->first_piece_limit and state->piece_limit are used instead */
+    (void)limit; /* state->first_query_limit and state->query_limit are used instead */
     *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
                               .channels = {.slot = slot,
                                            .type = state->type,
                                            .prefix = state->prefix,
-                                           .limit = continues_slot ? state->piece_limit : state->first_piece_limit}};
+                                           .limit = continues_slot ? state->query_limit : state->first_query_limit}};
 
     /* A slot returns its channels by name. So a list by name begins after the previous page, but a list by time must
      * read the slot from its beginning. */
@@ -302,11 +302,11 @@ static bool should_trim(const struct channels_state *state)
 
 /* Adds the channels that the current slot has returned (`found`) to the candidates. Then decides whether the scan reads
  * more of this slot (scan->has_more_items), or goes on to the next slot. */
-static void add_piece_and_advance(struct request *req, struct channels_state *state, const struct msg_channels *found)
+static void add_answer_and_advance(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
     struct sort_key last = add_candidates(req, state, found);
-    state->piece_limit = MIN(2 * found->count, HTTP_PIECE_ITEMS);
+    state->query_limit = MIN(2 * found->count, HTTP_ITEMS_PER_QUERY);
     state->channels_read_count += found->count;
     if (should_trim(state))
         trim_candidates(req, state);
@@ -345,7 +345,7 @@ static enum err visit_slot_channels(struct request *req, struct slot_scan *scan,
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        add_piece_and_advance(req, state, &answer.channels);
+        add_answer_and_advance(req, state, &answer.channels);
     arena_done(&arena);
 
     if (err == OK && state->is_by_time && state->channels_read_count > CHANNELS_READ_MAX)
@@ -547,8 +547,9 @@ static void set_slot_limits(struct channels_state *state)
     /* A list by name first asks a slot for twice its even share of the page, so that most slots need only one query.
      * With a page of 100 (scan.items_left) and 20 slots, that is 10 channels, plus a margin. A list by time reads all
      * channels anyway. */
-    uint64_t double_share = 2 * state->scan.items_left / slots_count + PIECE_MIN_ITEMS;
-    state->first_piece_limit = state->is_by_time ? HTTP_PIECE_ITEMS : (uint32_t)MIN(double_share, HTTP_PIECE_ITEMS);
+    uint64_t double_share = 2 * state->scan.items_left / slots_count + QUERY_MIN_ITEMS;
+    state->first_query_limit =
+        state->is_by_time ? HTTP_ITEMS_PER_QUERY : (uint32_t)MIN(double_share, HTTP_ITEMS_PER_QUERY);
 }
 
 /* Reads the parameters of the list, checks the caller's access, and sets the slots to scan and the limits of their

@@ -23,7 +23,7 @@ struct export
     uint64_t next_seq_to_send, end_seq;  /* the seqs that remain */
     uint64_t messages, deleted, damaged; /* the seqs of each kind that were sent */
     bool has_sent_totals;
-    struct stream_query reader;
+    struct stream_query reads;
 };
 
 /* Writes the line for a range of seqs without readable messages. `what` is the name of its only member. */
@@ -92,15 +92,15 @@ static enum stream_next write_next_part(struct request *req)
     }
 
     bool waits;
-    export->reader.queries_count = 1;
-    export->reader.queries[0] = (struct msg_query){.kind = MSG_QUERY_PAGE,
-                                                   .page = {.channel = req->channel,
-                                                            .from_seq = export->next_seq_to_send,
-                                                            .to_seq = export->end_seq,
-                                                            .limit = PART_MAX_MESSAGES,
-                                                            .max_bytes = PART_MAX_BYTES,
-                                                            .lists_damaged = true}};
-    enum err err = stream_query_read(req, &export->reader, &waits, &why);
+    export->reads.queries_count = 1;
+    export->reads.queries[0] = (struct msg_query){.kind = MSG_QUERY_PAGE,
+                                                  .page = {.channel = req->channel,
+                                                           .from_seq = export->next_seq_to_send,
+                                                           .to_seq = export->end_seq,
+                                                           .limit = PART_MAX_MESSAGES,
+                                                           .max_bytes = PART_MAX_BYTES,
+                                                           .lists_damaged = true}};
+    enum err err = stream_query_read(req, &export->reads, &waits, &why);
     if (waits)
         return STREAM_WAITS;
     if (request_lacks_memory(req))
@@ -111,7 +111,7 @@ static enum stream_next write_next_part(struct request *req)
         return STREAM_BREAKS;
     }
 
-    const struct msg_page *page = &export->reader.answers[0].page;
+    const struct msg_page *page = &export->reads.answers[0].page;
     struct export before = *export;
     write_page(export, page, &req->out);
     if (!request_finish_lines(req, /* start */ 0)) {
@@ -151,7 +151,7 @@ static void begin_stream(struct request *req)
 
     reply_set_applied_header(req, channel.applied_index);
 
-    export->reader.may_forward = export->options.consistency != NODE_LOCAL;
+    export->reads.may_forward = export->options.consistency != NODE_LOCAL;
     request_stream(req, MEDIA_NDJSON, write_next_part, export);
 }
 

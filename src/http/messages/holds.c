@@ -217,7 +217,7 @@ static void reply_covered_counts(struct request *req)
 static void count_covered(struct request *req)
 {
     start_scan(req, (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
-                                       .items_left = HTTP_PIECE_ITEMS, /* channels in one query; never decreases */
+                                       .items_left = HTTP_ITEMS_PER_QUERY, /* channels in one query; never decreases */
                                        .build_query = ask_channels,
                                        .visit = count_slot_channels,
                                        .finish = reply_covered_counts,

@@ -476,7 +476,7 @@ static enum err fetch_page_and_position(struct request *req, struct page_state *
 static void continue_after_read(struct request *req);
 
 /* A search by client_msg_no scans a limited number of messages in each step, so a step can end with an empty page. To
- * spare the client a request, this function then schedules another step, up to HTTP_SEARCH_PIECES in all. Returns true
+ * spare the client a request, this function then schedules another step, up to HTTP_SEARCH_STEPS in all. Returns true
  * if it did. If it returns false, the caller replies with this page. */
 static bool continue_search(struct request *req, struct page_state *state, const struct msg_page *page)
 {
@@ -486,7 +486,7 @@ static bool continue_search(struct request *req, struct page_state *state, const
     if (req->call.answer != NULL)
         return false;
     state->search_steps++;
-    if (state->search_steps == HTTP_SEARCH_PIECES)
+    if (state->search_steps == HTTP_SEARCH_STEPS)
         return false;
 
     /* Replace the query in req->call by one that starts after this page, and schedule continue_after_read to run the
@@ -538,8 +538,8 @@ void messages_run(struct request *req)
         return;
     }
 
-    req->is_long =
-        state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS || state->has_client_msg_no;
+    req->is_long = state->query.limit > HTTP_ITEMS_PER_QUERY || state->seqs_count > HTTP_ITEMS_PER_QUERY ||
+                   state->has_client_msg_no;
     add_page_query(req, state);
     read_options_start(req, &state->options, continue_after_read);
 }

@@ -31,7 +31,7 @@ struct selected_export {
     uint32_t slot, confirmed_end, slots_count;
     bool is_confirming, has_written_totals;
     uint64_t cursor_scope;
-    struct stream_query slot_reader;
+    struct stream_query reads;
     struct node_call *confirm_calls;
 };
 
@@ -96,22 +96,22 @@ static void write_totals(const struct selected_export *export, struct buf *out)
 static enum err export_next_messages(struct request *req, struct selected_export *export, bool *ret_waits,
                                      struct why *why)
 {
-    struct stream_query *slot_reader = &export->slot_reader;
+    struct stream_query *reads = &export->reads;
 
     /* req->slot tells stream_query_read which replica must be up to date, and selected.slot chooses the rows. */
     req->slot = export->slot;
-    slot_reader->queries_count = 1;
-    slot_reader->queries[0] =
+    reads->queries_count = 1;
+    reads->queries[0] =
         (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = export->slot, .selected = export->walk.query};
-    slot_reader->queries[0].selected.slot = export->slot;
-    enum err err = stream_query_read(req, slot_reader, ret_waits, why);
+    reads->queries[0].selected.slot = export->slot;
+    enum err err = stream_query_read(req, reads, ret_waits, why);
     if (*ret_waits || request_lacks_memory(req))
         return OK;
     if (err != OK)
         return err;
 
     struct selection_walk before = export->walk;
-    const struct msg_selected *found = &slot_reader->answers[0].selected;
+    const struct msg_selected *found = &reads->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
         selection_walk_count_channel(&export->walk, channel->channel);
@@ -129,7 +129,7 @@ static enum err export_next_messages(struct request *req, struct selected_export
         export->slot++;
         /* If another node had to read the finished slot for us, needs_read_call is still set. Clear the flag, so that
          * the next slot is first tried in the local store, which is faster. */
-        slot_reader->needs_read_call = false;
+        reads->needs_read_call = false;
     }
     return OK;
 }
@@ -231,8 +231,8 @@ static void start_export(struct request *req, const struct selection *selection)
     struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->slots_count = node_slot_count(http_node(req->http));
     export->confirm_calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->confirm_calls));
-    export->slot_reader.may_forward = true;
-    export->slot_reader.is_linearizable = true; /* that node must confirm the slot too */
+    export->reads.may_forward = true;
+    export->reads.is_linearizable = true; /* that node must confirm the slot too */
 
     export->walk.query.selection = *selection;
     export->walk.query.wants = MSG_SELECTED_MESSAGES;

@@ -51,9 +51,9 @@ enum {
     HTTP_TURN_MS = 4,                 /* after this time, long work yields to the other requests of its event loop */
     HTTP_WORKER_YIELD_MS = 50,        /* after this time, long work on a pool's thread yields to other requests */
     HTTP_LONG_BODY_BYTES = 64 * 1024, /* a larger body is handled on a worker thread */
-    HTTP_PIECE_ITEMS = 100,           /* items of a list that are read at once */
+    HTTP_ITEMS_PER_QUERY = 100,       /* items of a list that are read at once */
     /* A request that searches by client_msg_no ends after this many reads. Each read scans up to 2,000 messages. */
-    HTTP_SEARCH_PIECES = 5,
+    HTTP_SEARCH_STEPS = 5,
 
     HTTP_PAGE_DEFAULT_MESSAGES = 50,
     HTTP_PAGE_MAX_SEQS = 1000,   /* in the parameter `seqs` */

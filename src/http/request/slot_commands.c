@@ -12,7 +12,7 @@ enum { PAUSE_MS = 50 }; /* before a command is sent again to slots that were too
 /* The state of a request that sends a command to all slots (req->state). */
 struct slot_commands {
     const struct command *command;
-    uint32_t group_size;
+    uint32_t round_size;
     void *caller_state;              /* req->state of the caller */
     uint32_t next_slot, slots_count; /* the slots from next_slot on have not been sent the command yet */
     /* The slots of the current round that have not applied the command yet. */
@@ -23,7 +23,7 @@ struct slot_commands {
 };
 
 static void send_to_pending(struct request *req);
-static void send_group(struct request *req);
+static void send_round(struct request *req);
 
 /* Replies with an error, because the call `failed` has not succeeded in its slot. applied_count is the number of other
  * slots that have applied the command. */
@@ -60,7 +60,7 @@ enum err slot_commands_fail_if_busy(struct node_call *call)
 
 /* Runs when the calls of a round have ended. Goes on with the next round, sends the command again to the slots that
  * were busy, or replies with an error. */
-static void group_done(struct request *req)
+static void round_done(struct request *req)
 {
     struct slot_commands *state = req->state;
 
@@ -91,7 +91,7 @@ static void group_done(struct request *req)
     uint64_t now_ms = clock_mono_ms();
     bool may_retry = are_all_busy && applied_count > 0 && now_ms < state->retry_until_ms;
     if (failed == NULL)
-        send_group(req);
+        send_round(req);
     else if (may_retry && !http_is_stopping(req->http))
         request_wait_until(req, now_ms + PAUSE_MS, send_to_pending);
     else
@@ -105,11 +105,11 @@ static void send_to_pending(struct request *req)
     req->timeout_start_ms = clock_mono_ms(); /* each attempt gets the full request timeout */
     for (uint32_t i = 0; i < state->pending_count; i++)
         request_prepare_command(req, &state->calls[i], state->pending[i], command_encode(state->command));
-    request_wait_calls(req, state->calls, state->pending_count, group_done);
+    request_wait_calls(req, state->calls, state->pending_count, round_done);
 }
 
 /* Sends the command to the next round of slots. If all slots are done, continues the request with on_done. */
-static void send_group(struct request *req)
+static void send_round(struct request *req)
 {
     struct slot_commands *state = req->state;
     if (state->next_slot == state->slots_count) {
@@ -119,7 +119,7 @@ static void send_group(struct request *req)
     }
 
     state->pending_count = 0;
-    while (state->next_slot < state->slots_count && state->pending_count < state->group_size)
+    while (state->next_slot < state->slots_count && state->pending_count < state->round_size)
         state->pending[state->pending_count++] = state->next_slot++;
     state->retry_until_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
     send_to_pending(req);
@@ -127,7 +127,7 @@ static void send_group(struct request *req)
 
 /* Sets *ret_group_size to the number of slots in a round, which is lower for a large command, and reserves the memory
  * for that many copies of the command. */
-static enum err reserve_group_memory(struct request *req, const struct command *command, uint32_t *ret_group_size,
+static enum err reserve_round_memory(struct request *req, const struct command *command, uint32_t *ret_group_size,
                                      struct why *why)
 {
     /* Encode the command only to learn its size. */
@@ -135,8 +135,8 @@ static enum err reserve_group_memory(struct request *req, const struct command *
     uint64_t command_bytes = encoded->len;
     blob_unref(encoded);
 
-    uint32_t max_group_size = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
-    *ret_group_size = (uint32_t)MIN(max_group_size, MAX(HTTP_COMMAND_BYTES_AT_ONCE / command_bytes, 1));
+    uint32_t max_round_size = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
+    *ret_group_size = (uint32_t)MIN(max_round_size, MAX(HTTP_COMMAND_BYTES_AT_ONCE / command_bytes, 1));
     uint64_t calls_bytes = *ret_group_size * sizeof(struct node_call);
     uint64_t commands_bytes = *ret_group_size * command_bytes;
     return request_reserve(req, calls_bytes + commands_bytes, why);
@@ -144,7 +144,7 @@ static enum err reserve_group_memory(struct request *req, const struct command *
 
 enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why)
 {
-    return reserve_group_memory(req, command, &(uint32_t){0}, why);
+    return reserve_round_memory(req, command, &(uint32_t){0}, why);
 }
 
 void slot_commands_send(struct request *req, const struct command *command, uint32_t first_slot, request_handler *next)
@@ -156,13 +156,13 @@ void slot_commands_send(struct request *req, const struct command *command, uint
     state->slots_count = node_slot_count(http_node(req->http));
     req->is_partly_applied |= first_slot > 0;
 
-    enum err err = reserve_group_memory(req, command, &state->group_size, &why);
+    enum err err = reserve_round_memory(req, command, &state->round_size, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
 
-    state->calls = arena_alloc(&req->arena, state->group_size * sizeof(*state->calls));
+    state->calls = arena_alloc(&req->arena, state->round_size * sizeof(*state->calls));
     req->state = state;
-    send_group(req);
+    send_round(req);
 }

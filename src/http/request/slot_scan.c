@@ -13,7 +13,7 @@
 /* Returns how many items the next read of a slot may return. */
 static uint32_t next_read_limit(const struct slot_scan *scan)
 {
-    return scan->items_left < HTTP_PIECE_ITEMS ? (uint32_t)scan->items_left : HTTP_PIECE_ITEMS;
+    return scan->items_left < HTTP_ITEMS_PER_QUERY ? (uint32_t)scan->items_left : HTTP_ITEMS_PER_QUERY;
 }
 
 static enum err visit_slot(struct request *req, struct slot_scan *scan, struct why *why)
@@ -27,7 +27,7 @@ static enum err visit_slot(struct request *req, struct slot_scan *scan, struct w
 
     /* Free another node's answer at once. Otherwise the request would grow with the number of slots, and with each
      * scan that it repeats. */
-    exchange_free_answer(exchange_of(req), &scan->calls[scan->slot - scan->group_start]);
+    exchange_free_answer(exchange_of(req), &scan->calls[scan->slot - scan->round_start]);
     return err;
 }
 
@@ -36,8 +36,8 @@ static void check_reads_and_visit(struct request *req);
 /* Prepares the READ call and the query for one slot of the current round. */
 static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint32_t slot)
 {
-    struct node_call *call = &scan->calls[slot - scan->group_start];
-    struct msg_query *query = &scan->queries[slot - scan->group_start];
+    struct node_call *call = &scan->calls[slot - scan->round_start];
+    struct msg_query *query = &scan->queries[slot - scan->round_start];
     request_prepare_read(req, call, slot, scan->consistency);
     scan->build_query(scan, slot, next_read_limit(scan), query);
     call->read.queries = query;
@@ -48,7 +48,7 @@ static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint3
 static void read_slot_again(struct request *req, struct slot_scan *scan)
 {
     prepare_slot_read(req, scan, scan->slot);
-    request_wait_calls(req, &scan->calls[scan->slot - scan->group_start], 1, check_reads_and_visit);
+    request_wait_calls(req, &scan->calls[scan->slot - scan->round_start], 1, check_reads_and_visit);
 }
 
 static bool is_page_full(const struct request *req, const struct slot_scan *scan)
@@ -58,11 +58,11 @@ static bool is_page_full(const struct request *req, const struct slot_scan *scan
 
 /* Runs when the READ calls of a round have ended. Adds the items of its slots to the page, one slot after the other.
  * Then finishes the page, or starts the next round. */
-static void visit_group(struct request *req)
+static void visit_round(struct request *req)
 {
     struct slot_scan *scan = req->state;
     struct why why = {.err = OK};
-    while (scan->slot < scan->group_end) {
+    while (scan->slot < scan->round_end) {
         if (is_page_full(req, scan)) {
             /* Tell scan->finish that the client must ask for another page. */
             scan->has_more_items = true;
@@ -70,7 +70,7 @@ static void visit_group(struct request *req)
         }
         /* After long work, let other requests run. This function is then called again, and continues at this slot. */
         if (request_should_yield(req)) {
-            request_yield(req, visit_group);
+            request_yield(req, visit_round);
             return;
         }
 
@@ -118,7 +118,7 @@ static void check_reads_and_visit(struct request *req)
             return;
         }
     }
-    visit_group(req);
+    visit_round(req);
 }
 
 void slot_scan_start(struct request *req)
@@ -141,9 +141,9 @@ void slot_scan_start(struct request *req)
     memset(scan->queries, 0, count * sizeof(*scan->queries));
     /* Visiting a slot may wait for the disk. */
     req->is_long = true;
-    scan->group_start = scan->slot;
-    scan->group_end = scan->slot + count;
-    for (uint32_t slot = scan->slot; slot < scan->group_end; slot++)
+    scan->round_start = scan->slot;
+    scan->round_end = scan->slot + count;
+    for (uint32_t slot = scan->slot; slot < scan->round_end; slot++)
         prepare_slot_read(req, scan, slot);
     request_wait_calls(req, scan->calls, count, check_reads_and_visit);
 }
@@ -159,7 +159,7 @@ void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_
 
 const struct node_call *slot_scan_call(const struct slot_scan *scan)
 {
-    return &scan->calls[scan->slot - scan->group_start];
+    return &scan->calls[scan->slot - scan->round_start];
 }
 
 enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct arena *arena, struct msg_answer *ret,
@@ -173,7 +173,7 @@ enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct ar
 
     /* For a slot in this node's store, the query runs only now, in node_answer. Items may have been added to the page
      * since the call was prepared, so build the query again with the current start and limit. */
-    scan->build_query(scan, scan->slot, next_read_limit(scan), &scan->queries[scan->slot - scan->group_start]);
+    scan->build_query(scan, scan->slot, next_read_limit(scan), &scan->queries[scan->slot - scan->round_start]);
     return node_answer(http_node(req->http), call, /* query */ 0, arena, ret, why);
 }
 

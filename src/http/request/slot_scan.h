@@ -11,7 +11,7 @@
 
 struct slot_scan {
     uint32_t slot, end_slot;         /* `slot` is being visited; the scan ends before end_slot */
-    uint32_t group_start, group_end; /* the current round has the slots from group_start to group_end - 1 */
+    uint32_t round_start, round_end; /* the current round has the slots from round_start to round_end - 1 */
     enum node_consistency consistency;
     uint64_t items_left; /* items that still fit on the page; the scan ends early if `visit` lowers it to 0 */
     /* `visit` sets this if scan->slot has more items. When `finish` runs, it means that the list has another page. */

@@ -22,11 +22,11 @@ struct stream_query {
     node_id served_by;    /* the node whose store was read last */
 };
 
-/* Reads the data for the next part of a stream: runs reader->queries, and stores the results in reader->answers.
+/* Reads the data for the next part of a stream: runs reads->queries, and stores the results in reads->answers.
  *
  * If the read has to wait for a READ call or for the disk, sets *ret_waits. The stream's `more` function must then
  * return STREAM_WAITS. The server runs `more` again after the wait, and `more` must call this function again.
  * Errors: those of the queries and of a READ */
-MUST_USE enum err stream_query_read(struct request *req, struct stream_query *reader, bool *ret_waits, struct why *why);
+MUST_USE enum err stream_query_read(struct request *req, struct stream_query *reads, bool *ret_waits, struct why *why);
 
 #endif
