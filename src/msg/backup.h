@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the rows of a slot for a backup, checks them, and builds a slot from such rows in a restore.
  *
- * The rows begin with the *catalog*, which says what exists: the values of the slot, the channels, their deleted
- * ranges, the delete log, the index of edited messages, dedup rows, users and jobs. The messages follow.
+ * The rows begin with the *catalog*, which says what exists: the slot values, the channels, their deleted ranges, the
+ * delete log, the index of edited messages, dedup rows, users and jobs. The messages follow.
  *
  * A differential backup leaves out what has not changed since its full backup: older messages, their dedup rows, and
  * the slot's *old records*. These are the older delete records, and the jobs that have not changed.
@@ -130,7 +130,7 @@ MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct bac
 /* Whether an older source could add anything. */
 bool msg_merge_needs_source(const struct msg_merge *merge);
 /* Completes the restored slot after its last source. Checks each channel's messages against the first source, which
- * decides what exists. Then writes the channels and the slot's own values. The slot's new Raft log continues after
+ * decides what exists. Then writes the channels and the slot values. The slot's new Raft log continues after
  * `applied`, which must be above all log indexes in the rows.
  * Errors: ERR_BAD_PARAMETER  options.seq_margin would raise a seq above the maximum
  *         ERR_CORRUPT        a source has supplied other messages than those that exist

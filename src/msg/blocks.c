@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps in memory which users are blocked in which slots (blocks.h). A user is usually blocked in every slot. So there
- * is a single map of users, and each user has one bit for each slot. */
+/* The blocked users. A user is usually blocked in every slot. So there is a single map of users, and each user has one
+ * bit for each slot. */
 #include "msg/blocks.h"
 
 #include <pthread.h>
@@ -59,7 +59,7 @@ static void unlock(struct blocks *blocks)
     assert(error == 0);
 }
 
-/* Tests the user's bit for this slot. user is NULL if no slot blocks the user. */
+/* user is NULL if no slot blocks the user. */
 static bool is_blocked_in(const struct blocked_user *user, uint32_t slot)
 {
     return user != NULL && (user->slots[slot / 8] >> slot % 8 & 1) != 0;
@@ -68,7 +68,6 @@ static bool is_blocked_in(const struct blocked_user *user, uint32_t slot)
 /* Adds a user who is not blocked in any slot yet. The caller must then set the bit of a slot. */
 static struct blocked_user *add_user(struct blocks *blocks, struct bytes name)
 {
-    /* One allocation holds the struct, then one bit for each slot, and then the name. */
     size_t bits_bytes = (blocks->slot_count + 7) / 8;
     struct blocked_user *user = alloc_zero(sizeof(*user) + bits_bytes + name.len);
     if (name.len > 0)
@@ -101,7 +100,7 @@ void blocks_set(struct blocks *blocks, uint32_t slot, struct bytes from_uid, boo
 {
     assert(slot < blocks->slot_count);
     lock(blocks);
-    struct blocked_user *user = map_find(blocks->by_name, from_uid); /* NULL stands for "blocked in no slot" */
+    struct blocked_user *user = map_find(blocks->by_name, from_uid);
     if (!is_blocked) {
         unblock(blocks, user, slot);
     } else if (!is_blocked_in(user, slot)) {

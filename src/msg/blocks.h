@@ -3,7 +3,7 @@
  * sender here. A user takes about 100 bytes, the name, and one bit for each slot.
  *
  * It covers the slots that slot_open has loaded, as of the last applied entry. So it can be ahead of a snapshot, but
- * only by committed entries. Thread: the apply thread changes it, any thread reads. */
+ * only by committed entries. Thread: the disk thread changes it, any thread reads. */
 #ifndef MSG_BLOCKS_H
 #define MSG_BLOCKS_H
 
@@ -11,7 +11,6 @@
 
 struct blocks;
 
-/* Creates a set in which no user is blocked. */
 struct blocks *blocks_new(uint32_t slot_count);
 void blocks_free(struct blocks *blocks);
 

@@ -6,8 +6,8 @@
  * `more` is false. After that it holds no deleted message and no replaced text, however old its position was. An answer
  * may list edits and deletes of seqs that the reader does not hold.
  *
- * A history is identified by a number (node_history). Log indexes and seqs of different histories cannot be compared,
- * so a position of another history is an error.
+ * Log indexes and seqs of different histories (node_history) cannot be compared, so a position of another history is an
+ * error.
  *
  * Slices and arrays of answers are in the arena that the caller passes. Thread: any. */
 #ifndef MSG_CHANGES_H

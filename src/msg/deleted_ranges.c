@@ -2,10 +2,8 @@
 /* Searches a channel in which deletes have left gaps, for example for the last message at or before a given seq. The
  * cost of a search does not depend on how much was deleted.
  *
- * Until a compaction, RocksDB keeps each removed row and its tombstone, and an iterator steps over them one by one. So
- * no search here uses an iterator to cross deleted seqs. The deleted ranges give the seq of the next message, and the
- * search reads it directly. Seqs after last_seq of the channel row are never deleted, because each delete writes that
- * row. */
+ * No search here uses an iterator to cross deleted seqs (README.md, "Deleted messages do not slow down reads"). Seqs
+ * after last_seq of the channel row are never deleted, because each delete writes that row. */
 #include "msg/inner.h"
 
 enum { STEPS_MAX = 8 }; /* beyond this many iterator steps, a seek is faster */
@@ -17,8 +15,6 @@ struct store_iter *rows_iter_deleted(struct channel_rows rows, uint64_t from, ui
     to = rows.row->deleted_count == 0 ? 0 : MIN(to, rows.row->last_seq);
     struct store_iter *iter =
         store_iter_deleted(rows.store, rows.snapshot, rows.slot, rows.channel, MAX(from, 1), to, descending);
-    /* Merging deleted ranges removes their rows, so a long range can hide many tombstones. Tell the iterator of the
-     * longest range, so that it jumps over them. */
     store_iter_expect_deleted_range(iter, rows.row->longest_deleted);
     return iter;
 }
@@ -38,7 +34,6 @@ static struct found_message found_of(uint64_t seq, const struct row_message *row
     return (struct found_message){seq, row->message_id, row->timestamp_ms, row->totals};
 }
 
-/* Reads the message with exactly this seq. */
 static enum err read_message(struct channel_rows rows, uint64_t seq, struct store_value *value,
                              struct found_message *ret)
 {
@@ -145,7 +140,6 @@ bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct s
 
 bool deleted_ranges_advance_to(struct deleted_ranges *deleted_ranges, uint64_t seq)
 {
-    /* Step forward, and seek once if that has not been enough after STEPS_MAX steps. */
     for (uint32_t steps = 0; deleted_ranges->has_current && deleted_ranges->current.end < seq; steps++) {
         if (steps == STEPS_MAX)
             store_iter_seek(deleted_ranges->iter, seq);

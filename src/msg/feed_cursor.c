@@ -42,9 +42,8 @@ struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, 
                                 .slots = arena_zero(arena, slot_count * sizeof(struct feed_slot))};
 }
 
-/* Encodes the cursor's log index for each slot. To keep the cursor short, an index is written as its difference from
- * the previous index, and a run of excluded slots as a count. For example, the slots (100, excluded, excluded, 97)
- * become three varints that mean "+100", "skip 2" and "-3". The low bits of a varint tell these three kinds apart. */
+/* Encodes the cursor's log index for each slot. For example, the slots (100, excluded, excluded, 97) become three
+ * varints that mean "+100", "skip 2" and "-3". */
 static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
 {
     uint64_t previous_index = 0, excluded_count = 0;
@@ -76,14 +75,12 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
     for (uint64_t i = 0; i < cursor->slot_count && !codec->in.failed;) {
         uint64_t word = reader_varint(&codec->in);
 
-        /* An even value stands for a run of slots that are not included. */
         if ((word & SLOT_INCLUDED) == 0) {
             codec_check(codec, word != 0 && (word >> 1) <= cursor->slot_count - i);
             i += word >> 1;
             continue;
         }
 
-        /* An odd value is one slot. Its log index is relative to that of the previous included slot. */
         uint64_t distance = word >> 2;
         previous_index = (word & SLOT_INDEX_IS_LOWER) != 0 ? previous_index - distance : previous_index + distance;
         codec_check(codec, previous_index <= INDEX_MAX);
@@ -91,7 +88,6 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
     }
 }
 
-/* Writes or reads the varints that come before the slots. */
 static void origin_and_count_fields(struct codec *codec, struct feed_cursor *cursor)
 {
     codec_u64(codec, &cursor->origin, UINT64_MAX);
@@ -183,8 +179,8 @@ struct feed_progress feed_cursor_get(const struct feed_cursor *cursor, uint32_t 
 void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_progress *progress)
 {
     cursor->slots[slot] = (struct feed_slot){progress->index, .is_included = true};
-    /* A cursor has room for the scan of only one slot. Store this slot's scan if it is under way, or clear it if it has
-     * just finished. If neither, the stored scan belongs to another slot, and stays. */
+    /* Store this slot's scan if it is under way, or clear it if it has just finished. If neither, the stored scan
+     * belongs to another slot, and stays. */
     if (progress->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
         cursor->scan = progress->scan;
 }

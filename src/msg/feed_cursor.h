@@ -31,9 +31,9 @@ enum feed_phase {
     FEED_NUMBERS,  /* sends the numbers of forgotten channels (FEED_FORGET) */
 };
 
-/* The progress of a *scan*. The feed normally finds changes in an in-memory list (recent.h). If that list does not
- * reach back to the reader's log index, the feed scans the slot's rows instead. A cursor stays valid if its scan is
- * dropped: the scan then starts again. */
+/* The progress of a scan of the feed. The feed normally finds changes in an in-memory list (recent.h). If that list
+ * does not reach back to the reader's log index, the feed scans the slot's rows instead. A cursor stays valid if its
+ * scan is dropped: the scan then starts again. */
 struct feed_scan {
     uint8_t phase; /* enum feed_phase */
     /* The delete log has dropped records that the reader has not seen. FEED_CHANNELS makes up for that: it also sends
@@ -83,8 +83,6 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor);
  */
 MUST_USE enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena,
                                      struct feed_cursor *ret, struct why *why);
-/* Encodes *scan or decodes into it, depending on the direction of the codec. A value above its limit makes decoding
- * fail. */
 void feed_scan_fields(struct codec *codec, struct feed_scan *scan);
 
 #endif

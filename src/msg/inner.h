@@ -47,9 +47,9 @@ struct found_message {
     struct totals totals;
 };
 /* Finds the channel's last message, if it was stored after the channel row was last written. Otherwise returns
- * ERR_NOT_FOUND. `scratch` is a buffer for the reads. */
+ * ERR_NOT_FOUND. */
 MUST_USE enum err rows_find_newest(struct channel_rows rows, struct store_value *scratch, struct found_message *ret);
-/* Finds the last message at or before seq. `scratch` is a buffer for the reads. ERR_NOT_FOUND: there is none. */
+/* Finds the last message at or before seq. ERR_NOT_FOUND: there is none. */
 MUST_USE enum err rows_find_at_or_before(struct channel_rows rows, uint64_t seq, struct store_value *scratch,
                                          struct found_message *ret);
 

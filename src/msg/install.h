@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Copies the state of a slot to another replica: either a delta since a log index that the receiver has applied (the
- * *base*), or the full state. The *sender* on the leader reads the rows from one snapshot, whose applied index is the
- * target. The *sink* on the receiver writes them, and checks that they are complete. src/node chooses the kind, sends
- * the chunks and limits the rate.
+/* The two sides of an install: the sender on the leader, and the sink on the receiver. src/node chooses the kind, sends
+ * the chunks (wire/chunk.h) and limits the rate.
  *
  * - Sender: msg_install_sender_open, msg_install_sender_estimate, msg_install_sender_start, then
  *   msg_install_sender_next with the cursor of the previous chunk until it is done, then msg_install_sender_end.
@@ -12,7 +10,7 @@
  * A cursor says where the next chunk begins. It is opaque and has at most WIRE_CURSOR_MAX_BYTES; empty: the beginning.
  * The chunks of a session are numbered from 0. All functions return ERR_CORRUPT or ERR_DISK_FAILED if a read or write
  * fails.
- * Thread: a sender is used by one thread at a time, a sink by the apply thread. */
+ * Thread: a sender is used by one thread at a time, a sink by the disk thread. */
 #ifndef MSG_INSTALL_H
 #define MSG_INSTALL_H
 

@@ -87,8 +87,7 @@ struct msg_unproven {
     uint64_t unerased;             /* proven.erased + 1 if an erasure waits for its proof; otherwise 0 */
     uint64_t job_waiting_since_ms; /* since when the first job that has changed above proven.applied waits; 0: none */
 };
-/* The leader of a slot has to prove that all nodes have applied and purged each delete and each end of a job. This
- * function finds where that work must continue. Errors: those of the store */
+/* Finds where the leader must continue to prove deletes and ends of jobs. Errors: those of the store */
 MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);
 
 #endif

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The replicated state machine of all slots of a node: applies log commands and answers queries.
  *
- * Thread: one thread applies; queries run on any thread and read their own snapshot. */
+ * Thread: the disk thread applies; queries run on any thread and read their own snapshot. */
 #ifndef MSG_MSG_H
 #define MSG_MSG_H
 
@@ -19,7 +19,6 @@ struct msg_options {
     uint64_t batch_max_bytes; /* the open batch is written above this size; 0: 4 MiB */
 };
 
-/* Creates the state machine, which applies the log entries of all slots to options->store. */
 struct msg *msg_new(const struct msg_options *options);
 /* Frees the state machine, but not its store. Changes that msg_apply_flush has not written are dropped. */
 void msg_free(struct msg *msg);
@@ -68,7 +67,7 @@ struct msg_missing {
  * msg_check_needed_rows */
 MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_missing *ret,
                                  struct why *why);
-/* Loads rows from disk into the store's cache, so that the apply thread need not wait for them. Call it after
+/* Loads rows from disk into the store's cache, so that the disk thread need not wait for them. Call it after
  * msg_look_ahead has returned ERR_WOULD_WAIT, with the same `encoded` command and the `missing` that it has filled.
  *
  * Several threads can divide the work: `shares` is their number, and `share` (from 0) says which of them is calling.
@@ -224,7 +223,7 @@ typedef bool msg_on_check_progress(uint64_t bytes_read, void *arg);
 MUST_USE enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapshot *snapshot,
                                       msg_on_check_progress *on_progress, void *arg, struct msg_check *ret,
                                       struct why *why);
-/* Returns the hash that a value of a slot adds to the slot's digest; zero for keys that are not replicated. */
+/* Returns the hash that a slot value adds to the slot's digest; zero for keys that are not replicated. */
 struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
 
 #endif

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Remembers in memory which channels the latest log entries have changed, so that a reader of new messages and deletes
- * knows which rows to read from the store.
+/* The latest changes of each slot.
  *
  * Each slot has a ring buffer, in which a new change replaces the oldest. The changes are also linked in chains by the
  * hash of their channel, so that recent_forget finds a channel's changes without reading the whole ring. */
@@ -43,7 +42,7 @@ static void unlock_ring(struct change_ring *ring)
     assert(error == 0);
 }
 
-/* Returns the change with the number n. Changes are numbered in the order in which they were added. */
+/* Changes are numbered in the order in which they were added. */
 static struct recent_change *change_at(const struct recent *recent, const struct change_ring *ring, uint64_t n)
 {
     return &ring->changes[n % recent->ring_capacity];
@@ -114,8 +113,7 @@ static void add_change(struct recent *recent, struct change_ring *ring, struct r
     change.hash = channel_hash(change.channel);
     change.channel.id.data = alloc_copy(change.channel.id.data, change.channel.id.len);
 
-    /* The change becomes the first of its hash chain. A link is the number of a change plus 1, so that 0 can mean
-     * none. */
+    /* The change becomes the first of its hash chain. */
     uint64_t *chain = &ring->chain_heads[change.hash % recent->ring_capacity];
     change.previous = *chain;
     *change_at(recent, ring, ring->end++) = change;
@@ -132,7 +130,6 @@ static bool continues_run(const struct recent_change *change, uint64_t index, ui
 
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq)
 {
-    /* A message id consists of the slot, the log index of the entry, and the message's position in the entry. */
     uint64_t index = message_id_log_index(message_id);
     uint16_t position = (uint16_t)(message_id % ENTRY_MESSAGES_MAX);
     struct change_ring *ring = lock_ring(recent, message_id_slot(message_id));

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Private header of src/msg: an in-memory list of the latest changes of each slot. Readers use it to find which rows to
+/* Private header of src/msg: an in-memory list of the latest changes of each slot. Readers use it to find which rows to
  * read. It has channel names and seqs, but no message contents. It includes the changes of the open batch, so it can be
- * ahead of the store. Thread: the apply thread adds, any thread reads.
- */
+ * ahead of the store. Thread: the disk thread adds, any thread reads. */
 #ifndef MSG_RECENT_H
 #define MSG_RECENT_H
 

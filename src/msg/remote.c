@@ -70,7 +70,7 @@ static void preview_query_fields(struct codec *codec, struct msg_delete_request 
     CODEC_NUMBERS(codec, &query->keep, &query->before_ms);
     codec_bool(codec, &query->clamp);
     codec_bool(codec, &query->erase);
-    codec_bool(codec, &query->has_plan); /* whether `ranges` comes from an earlier preview */
+    codec_bool(codec, &query->has_plan);
 }
 
 static void seq_field(struct codec *codec, uint64_t *seq)
@@ -177,8 +177,7 @@ static void jobs_query_fields(struct codec *codec, struct msg_jobs_query *query)
     codec_bool(codec, &query->skips_damaged);
 }
 
-/* Writes or reads a query of any kind. Returns false if the kind is not known. The kinds share some members, such as
- * `number`; enum msg_query_kind says what they mean for each. */
+/* Writes or reads a query of any kind. Returns false if the kind is not known. */
 static bool query_fields(struct codec *codec, struct msg_query *query)
 {
     codec_u8(codec, &query->kind, UINT8_MAX);
@@ -325,7 +324,6 @@ static void record_fields(struct codec *codec, struct msg_delete_record *record)
 {
     codec_u32(codec, &record->slot, SLOTS_MAX - 1);
     codec_channel(codec, &record->channel, /* may_be_none */ true);
-    /* A forgotten channel has a trace in place of its id. */
     if (record->channel.id.len == 0)
         codec_trace(codec, &record->trace);
     codec_ranges(codec, &record->ranges, &record->ranges_count, DELETE_RANGES_MAX);
@@ -333,7 +331,6 @@ static void record_fields(struct codec *codec, struct msg_delete_record *record)
     fields_codec(codec, delete_origin_fields(&record->origin));
 }
 
-/* A delete record in a list. It must say which messages it is about: by its ranges, or by its demand. */
 static void listed_record_fields(struct codec *codec, struct msg_delete_record *record)
 {
     record_fields(codec, record);
@@ -351,8 +348,6 @@ static void delete_result_fields(struct codec *codec, struct msg_delete_result *
                   &result->demand.before_ms);
 }
 
-/* One channel in the answer to a search for messages (selection_query_fields). It always has the number of matching
- * messages. Depending on the query, it also has the messages themselves, or the ranges of their sequence numbers. */
 static void selected_channel_fields(struct codec *codec, struct msg_selected_channel *channel)
 {
     /* The array is sent with all `count` messages, or empty if `messages` is NULL. When reading, CODEC_ARRAY overwrites
@@ -376,7 +371,6 @@ static void selected_fields(struct codec *codec, struct msg_selected *selected)
     codec_bool(codec, &selected->is_blocked);
     codec_bool(codec, &selected->more);
     codec_channel(codec, &selected->next, /* may_be_none */ true);
-    /* With `more`, the answer must say where to continue. */
     codec_check(codec, !selected->more || selected->next.id.len > 0);
     CODEC_NUMBERS(codec, &selected->next_seq, &selected->applied_index, &selected->held_empty_channels);
 }
@@ -402,7 +396,6 @@ static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
     codec_bool(codec, &job->is_damaged);
 }
 
-/* The time of the oldest delete that one consumer has not confirmed. */
 static void lag_field(struct codec *codec, uint64_t *since_ms)
 {
     CODEC_NUMBERS(codec, since_ms);

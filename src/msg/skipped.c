@@ -39,7 +39,6 @@ static void put_range(struct buf *buf, uint64_t start, uint64_t end)
     buf_put_le64(buf, end);
 }
 
-/* Returns an allocated copy of the contents of buf, and frees buf. */
 static struct bytes copy_and_free_buf(struct buf *buf)
 {
     struct bytes ret = buf->len == 0 ? BYTES_NONE : bytes_of(alloc_copy(buf->data, buf->len), buf->len);

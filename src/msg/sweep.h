@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A sweep finds the senders who have no message left in a channel, in all channels of a slot. The leader of the slot
- * (node/upkeep/sender_sweep.c) runs it step by step, and proposes the DROP_SENDERS commands that it returns.
+/* The sweep of a slot (README.md, "How the name of a sender goes"). The leader (node/upkeep/sender_sweep.c) runs it
+ * step by step, and proposes the DROP_SENDERS commands that it returns.
  *
  * A step reads a few thousand rows at most. No snapshot and no iterator stays open between two steps, so a sweep delays
  * no purge. It may miss what changes while it runs; the next sweep finds that. Free a sweep if an install replaces the
@@ -31,7 +31,7 @@ struct msg_swept {
 struct msg_sweep *msg_sweep_new(struct msg *msg, uint32_t slot, uint32_t window);
 void msg_sweep_free(struct msg_sweep *sweep); /* NULL is allowed */
 /* Makes one step. Until msg_sweep_confirm is called, the next step reads the rows of the same command again.
- * Errors: ERR_CORRUPT  the index of users or a value of the slot cannot be read; ERR_DISK_FAILED.
+ * Errors: ERR_CORRUPT  the index of users or a slot value cannot be read; ERR_DISK_FAILED.
  *         After an error the sweep can only be freed. */
 MUST_USE enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct why *why);
 /* Reports that the command of the last step was proposed. The sweep then drops its users, and goes on to the next. */

@@ -32,9 +32,9 @@ struct msg_work {
 struct msg_work msg_work_bound(uint8_t kind);
 
 struct msg;
-/* Returns the highest counts of the entries of this kind that msg has applied. Thread: apply */
+/* Returns the highest counts of the entries of this kind that msg has applied. Thread: the disk thread */
 struct msg_work msg_work_peak(const struct msg *msg, uint8_t kind);
-/* Errors: ERR_TOO_LARGE if msg has applied an entry that exceeded its bound. Thread: apply */
+/* Errors: ERR_TOO_LARGE if msg has applied an entry that exceeded its bound. Thread: the disk thread */
 MUST_USE enum err msg_check_work(const struct msg *msg, struct why *why);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps the thread that applies commands from waiting for the disk. Before a command is applied, this file looks up the
- * rows that the command needs, in memory only. If some rows are only on disk, other threads load them first.
+/* Keeps the disk thread from waiting for the disk. Before a command is applied, this file looks up the rows that the
+ * command needs, in memory only. If some rows are only on disk, other threads load them first.
  *
  * head.c caches the heads of channels, and users.c the user rows that exist. This file adds msg->absent, a cache of
  * the ids of dedup rows and user rows that do not exist, because most lookups of an append find nothing. That cache
@@ -53,17 +53,16 @@ static void add_missing(struct msg_missing *missing, struct msg_missing_message 
     missing->messages[missing->count++] = message;
 }
 
-/* Looks up the rows that each message of an append needs. The results are thrown away: the point is to fill the caches.
- * Adds each message whose lookups would wait for the disk to `missing`, so that other threads can read the rows of all
- * these messages in parallel. */
+/* Looks up the rows that each message of an append needs. Adds each message whose lookups would wait for the disk to
+ * `missing`, so that other threads can read the rows of all these messages in parallel. */
 static enum err look_up_append(struct msg *msg, struct slot *slot, const struct command_append *append,
                                struct msg_missing *missing, struct why *why)
 {
-    users_trim_cache(msg); /* required before each append, to keep the cache of user rows small */
+    users_trim_cache(msg);
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct head *head;
-        uint64_t seq_base; /* if the channel is new, it begins after this seq */
+        uint64_t seq_base;
         enum err head_err = append_look_up_channel(msg, slot, part->channel, &head, &seq_base, why);
 
         for (uint32_t m = 0; m < part->messages_count; m++) {
@@ -73,9 +72,7 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
             enum err err = head_err;
             if (err == OK && part->originals != NULL)
                 err = original_look_up(msg, head, seq_base, &part->messages[m], &part->originals[m], &found, why);
-            /* original_look_up sets found.result.seq if the channel has already used or skipped the seq of an
-             * imported message. That message will not be stored. Every other message needs its dedup row and its
-             * user row. */
+            /* A message that already has a result will not be stored, and needs no more rows. */
             if (err == OK && found.result.seq == 0)
                 err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
 
@@ -102,7 +99,7 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
     struct slot *slot;
     struct command command;
     enum err err = slot_open(msg, slot_id, &slot, why);
-    missing->is_slot_open = err == OK; /* if false, msg_read_missing must load the rows for slot_open too */
+    missing->is_slot_open = err == OK;
     if (err != OK || encoded.len == 0) /* an entry without a command needs only the slot */
         return err;
 
@@ -117,8 +114,7 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
     if (err != OK)
         return err;
 
-    /* is_ahead lets the lookups record in msg->absent which rows do not exist. delete_check makes the reads of a delete
-     * without deleting. */
+    /* is_ahead lets the lookups record in msg->absent which rows do not exist. */
     msg->is_ahead = true;
     msg->compared_bytes = 0;
     if (kind == COMMAND_APPEND)
@@ -136,7 +132,6 @@ enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, st
     assert(msg->touched_count == 0); /* the open batch is empty */
     ret->count = 0;
 
-    /* While waiting is forbidden, a read of a row that is not in the store's cache fails at once. */
     bool was_forbidden = store_forbid_waiting(true);
     enum err err = look_up_command(msg, slot, encoded, ret, why);
     bool would_wait = store_would_have_waited();
@@ -147,8 +142,8 @@ enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, st
     if (!would_wait || err == ERR_DISK_FAILED)
         return err;
 
-    /* *ret lists the messages whose rows are missing. If an error has cut the lookups short, the list is incomplete.
-     * Empty it, which tells msg_read_missing to read all rows of the command. */
+    /* If an error has cut the lookups short, the list is incomplete. Empty it, which tells msg_read_missing to read all
+     * rows of the command. */
     if (err != OK)
         ret->count = 0;
     return ERR_WOULD_WAIT;

@@ -21,17 +21,11 @@
  *   4. USER_BLOCKED if the sender is blocked (users.c). An imported message becomes a hole instead.
  *   5. The message is stored.
  *
- * If the leader expects that a message will not be stored, for example because its sender is blocked, it withholds the
- * payload from the log (withhold.c). Case 1 then cannot compare payloads, so a known client_msg_no always counts as a
- * retry. If the message could be stored after all (the block was lifted), all messages of the command fail with BUSY,
- * and the client sends them again.
+ * If the leader has withheld a payload (withhold.c), case 1 cannot compare payloads, so a known client_msg_no always
+ * counts as a retry. If the message could be stored after all, all messages of the command fail with BUSY.
  *
- * In an atomic command, one error prevents all messages from being stored. The others then fail with
- * BATCH_FAILED, except duplicates of stored messages, which keep their result.
- *
- * A restore loses the channels that were created after the backup. So that their seqs are not used again, a channel
- * that is created after a restore begins above the slot's seq base. A channel with the name of a forgotten one also
- * begins higher (forget.c). Until its first message, such a channel has the last seq 0, also for expected_last_seq.
+ * A new channel begins after the slot's seq base. A channel with the name of a forgotten one begins higher (forget.c).
+ * Until its first message, such a channel has the last seq 0, also for expected_last_seq.
  *
  * A message with an original timestamp keeps it (but see case 3). Any other message gets the time of the command or, if
  * the channel's last message is later because a clock was ahead, the time of that message plus 1 ms. So timestamps
@@ -71,9 +65,7 @@ static bool has_client_msg_no(const struct message_body *message)
     return message->client_msg_no.len != 0;
 }
 
-/* Begins to fill in *plan, the zeroed working state for one APPEND. Counts the messages, and those with a
- * client_msg_no: if there are none, the search for retries is skipped later. If messages are imported or withheld, also
- * allocates originals_found, in which look_up_all will store what it reads for each message. */
+/* Counts the messages into the zeroed *plan, and allocates originals_found if messages are imported or withheld. */
 static void plan_init(const struct command_append *append, struct arena *arena, struct append_plan *plan)
 {
     bool has_originals = false;
@@ -129,8 +121,6 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     if (err != OK)
         return err;
 
-    /* A message with a known client_msg_no is normally a retry only if it has the same payload as before. If the leader
-     * has withheld the payload, there is nothing to compare, so the message counts as a retry. */
     if (has_client_msg_no(message) && original->is_withheld)
         ret_hit->has_other_payload = false;
 
@@ -156,7 +146,6 @@ static enum err look_up_all(struct msg *msg, struct slot *slot, const struct com
         err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
 
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
-            /* `hit` is used only for a message with a client_msg_no. If the entry has none, there is no array. */
             struct dedup_hit *hit = plan->dedup_hits == NULL ? NULL : &plan->dedup_hits[position];
             if (part->originals == NULL)
                 err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
@@ -168,10 +157,8 @@ static enum err look_up_all(struct msg *msg, struct slot *slot, const struct com
     return err;
 }
 
-/* Returns the timestamp for a new message. It is never below last_ms, the timestamp of the channel's last message:
- * - An original time with an import position is raised to last_ms if necessary.
- * - Any other original time is kept. check_original has refused it if it was too early.
- * - An ordinary message gets time_ms, the time of the command, or last_ms + 1 if an earlier clock was ahead. */
+/* Returns the timestamp for a new message, as the top of this file describes. last_ms is that of the channel's last
+ * message. check_original has refused an original time that is too early and may not be raised. */
 static uint64_t timestamp_for(uint64_t last_ms, const struct command_original *original, uint64_t time_ms)
 {
     if (original->timestamp_ms != 0 && original->import_position.count != 0)
@@ -181,7 +168,6 @@ static uint64_t timestamp_for(uint64_t last_ms, const struct command_original *o
     return time_ms >= last_ms ? time_ms : last_ms + 1;
 }
 
-/* Sets the result of a retry from the dedup row of the first request. */
 static void set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit)
 {
     const struct row_dedup *row = &hit->row;
@@ -274,8 +260,7 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
 
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
-    /* Keep retention from emptying the channel during the import. The hole has changed the channel row, so write it
-     * whatever extend_idle_protection returns. */
+    /* The hole has changed the channel row, so write it whatever extend_idle_protection returns. */
     (void)extend_idle_protection(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
     plan->results[position].seq = hole->end_seq;
@@ -314,7 +299,6 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
         assert(import_position_is_after(original->import_position, head->row.import_position));
     }
 
-    /* The first message creates the channel. Its seqs begin after seq_base, which is normally 0. */
     if (head->last_seq == 0) {
         struct row_deleted skipped_seqs = {0}; /* an output that only holes need */
         begin_channel(msg, slot, part, entry, &skipped_seqs);
@@ -351,7 +335,6 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     head->totals = row.totals;
     head_mark_changed_in_batch(msg, head);
 
-    /* Update the indexes that find messages by their expiry and by their sender. */
     expiry_add_message(msg, slot, head, seq, &row);
     user_update_row(msg, slot, head, message->from_uid, seq, entry->index);
 
@@ -381,7 +364,7 @@ static enum err check_original(const struct entry *entry, const struct append_pl
                                const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
     struct msg_append_result *result = &plan->results[position];
-    if (plan->originals_found == NULL) /* the entry has no imported message */
+    if (plan->originals_found == NULL)
         return OK;
 
     const struct original_found *found = &plan->originals_found[position];
@@ -408,11 +391,8 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
 {
     struct msg_append_result *result = &plan->results[position];
 
-    /* An import that runs twice must not store its messages twice. So before the numbered cases, two checks can stop an
-     * imported message. They then set *result to a duplicate or an error.
-     * - By seq: the channel has already used the original seq, or an earlier message of this part had a seq conflict.
-     * - By import position: mainly for a message without an original seq, which is a duplicate if the channel's import
-     *   has already reached the message's import position. */
+    /* Before the numbered cases, original.c can refuse an imported message or find it a duplicate: by its seq, or by
+     * its import position. */
     if (plan->originals_found != NULL &&
         original_seq_refuses(original, &plan->originals_found[position], &part->first_seq_refusal, result))
         return;
@@ -469,8 +449,7 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* If a withheld message has passed the checks after all, there is nothing to store. ERR_BUSY makes the client send
-     * it again. */
+    /* If a withheld message has passed the checks after all, there is nothing to store. */
     if (original->is_withheld) {
         result->err = ERR_BUSY;
         return;
@@ -509,8 +488,8 @@ static void store_all(struct msg *msg, struct slot *slot, const struct entry *en
         const struct command_part *part = &append->parts[p];
         struct plan_part *planned = &plan->parts[p];
 
-        /* A part can have conditions, such as "the channel's last seq is 7". Test them once, before storing any of its
-         * messages. Otherwise the first message would get seq 8, and make the second one fail. */
+        /* Test a condition such as "the channel's last seq is 7" once, before storing any of the part's messages.
+         * Otherwise the first message would get seq 8, and make the second one fail. */
         planned->condition_err = check_conditions(part, planned->head);
         struct head *head = planned->head;
         bool has_new_import_position = false;
@@ -551,7 +530,6 @@ static bool passes_atomic_checks(const struct entry *entry, const struct append_
     const struct command_append *append = &entry->command->append;
     bool is_valid = true;
     uint32_t position = 0;
-    /* `seen` finds a client_msg_no that occurs twice in this command. */
     struct map *seen = plan->client_msg_no_count > 1 ? map_new() : NULL;
 
     for (uint32_t p = 0; p < append->parts_count; p++) {
@@ -624,7 +602,7 @@ static void fail_atomic(uint32_t slot, const struct append_plan *plan)
  * is applied, for example because the sender was unblocked in between. */
 static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
-    if (plan->originals_found == NULL) /* no message is imported or withheld */
+    if (plan->originals_found == NULL)
         return false;
 
     for (uint32_t p = 0, position = 0; p < append->parts_count; p++) {
@@ -693,8 +671,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (plan.client_msg_no_count > 0)
         plan.dedup_hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.dedup_hits));
 
-    /* The first phase reads all that the entry needs from the store. It caches rows about the senders, so first let
-     * that cache drop what earlier entries have left in it. */
+    /* The first phase. */
     users_trim_cache(msg);
     enum err err = look_up_all(msg, slot, append, &plan, why);
     if (err != OK)
@@ -716,7 +693,6 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
         store_all(msg, slot, entry, &plan);
     map_free(plan.latest_tails, NULL);
 
-    /* The payloads of refused messages are still in the Raft log, and must not stay there. */
     request_purge_of_unstored(msg, slot->id, entry, &plan);
 
     if (entry->result != NULL) {

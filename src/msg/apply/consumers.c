@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Applies CONSUMER, the command that creates a consumer, moves its cursor, or removes it.
  *
- * All consumers are stored in one value of slot 0, so the digest, installs and backups cover them. The value stays when
- * the last consumer is removed, because a delta cannot remove a slot value. No other state depends on the consumers:
- * delete records and messages are removed even if a consumer has not read them.
+ * All consumers are stored in one slot value of slot 0, so the digest, installs and backups cover them. The value stays
+ * when the last consumer is removed, because a delta cannot remove a slot value. No other state depends on the
+ * consumers: delete records and messages are removed even if a consumer has not read them.
  *
  * `stated` is a consumer as a client's request describes it. A stored consumer has a member `stated` too, with what the
  * earlier requests have said. */
@@ -55,7 +55,6 @@ static void move_cursor(struct consumer *stored, const struct consumer *stated, 
     stored->slots_count = count;
 }
 
-/* Adds a consumer with all fields zero at the position `at`, and returns it. */
 static struct consumer_state *insert_consumer(struct consumers *consumers, uint32_t at, struct arena *arena)
 {
     assert(at <= consumers->count);
@@ -172,7 +171,6 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;
 
-    /* Replace the stored value, and its hash in the digest. */
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
     consumers_fields(&codec, &consumers);

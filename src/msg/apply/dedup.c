@@ -2,11 +2,10 @@
 /* Recognizes a message that a client sends again, for example after a timeout, so that it is stored only once. This
  * works for a message with a client_msg_no.
  *
- * Such a message has a dedup row (seq, log index, position in the log entry) with the key (generation, channel, hash of
- * from_uid and client_msg_no). That hash is the row's *id*. Deleting the message does not remove the row. A retry of a
- * deleted message therefore stores nothing, and its result is `duplicate` and `deleted`. The row must reveal nothing
- * about a deleted payload, so the payload of a retry is compared with the stored message instead. After a delete or an
- * edit, any payload counts as a retry.
+ * The *id* of a dedup row is the hash in its key (row_dedup_id). Deleting the message does not remove its dedup row. A
+ * retry of a deleted message therefore stores nothing, and its result is `duplicate` and `deleted`. The row must reveal
+ * nothing about a deleted payload, so the payload of a retry is compared with the stored message instead. After a
+ * delete or an edit, any payload counts as a retry.
  *
  * New rows belong to the newest generation, and a lookup searches all live generations, newest first. The command
  * DEDUP_GENERATION starts a new generation. It also drops each generation whose successor started at least one dedup
@@ -73,7 +72,6 @@ void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struc
     assert(row->log_index > slot->applied.index); /* its entry is being applied now */
     put_row(msg, slot, channel, id, row);
 
-    /* Until the batch is written, a retry can find the row only in msg->fresh. */
     if (msg->fresh == NULL)
         msg->fresh = map_new();
     struct fresh_dedup *fresh = arena_alloc(&msg->fresh_arena, sizeof(*fresh));
@@ -94,7 +92,6 @@ static enum err find_stored(struct msg *msg, struct slot *slot, struct channel c
                             struct why *why)
 {
     for (uint32_t i = slot->state.generations_count; i-- > 0;) {
-        /* Skip the read if the state in memory already shows that the generation has no such row. */
         if (slot->state.generations[i].rows == 0 || dedup_ids_lack(msg, slot, i, ret->id))
             continue;
 
@@ -114,8 +111,7 @@ static enum err find_stored(struct msg *msg, struct slot *slot, struct channel c
  * that their keys have no name. */
 static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_hit *ret, struct why *why)
 {
-    /* The id of a generation is the log index at which it began. If even the oldest one began after the last FORGET,
-     * all moved rows have expired. */
+    /* If even the oldest generation began after the last FORGET, all moved rows have expired. */
     if (slot->state.last_forget_index <= slot->state.generations[0].id)
         return OK;
 
@@ -125,7 +121,6 @@ static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_
     return err;
 }
 
-/* Sets hit->deleted if the message of the dedup row was deleted. */
 static enum err look_up_whether_deleted(struct msg *msg, struct head *head, struct dedup_hit *hit, struct why *why)
 {
     assert(hit->found);
@@ -138,7 +133,6 @@ static enum err look_up_whether_deleted(struct msg *msg, struct head *head, stru
             return err;
     }
 
-    /* A seq is deleted if it lies in one of the channel's deleted ranges. It does not matter in which. */
     struct row_deleted unused_range = {0};
     enum err err = rows_find_deleted_range(head_rows(msg, head), hit->row.seq, &unused_range);
     hit->deleted = err == OK;
@@ -179,18 +173,15 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
          * still in the open batch, and a delete or an edit would have written that batch to the store first. */
         return OK;
 
-    /* The cache msg->absent has the ids for which an earlier lookup found no row. */
     if (absent_has(msg, ret->id))
         return OK;
 
-    /* If the store has no dedup row, the channel may have been forgotten in the meantime. The dedup rows of a forgotten
-     * channel are kept under keys without its name, so look there too. */
+    /* If the store has no dedup row, the channel may have been forgotten in the meantime. */
     enum err err = find_stored(msg, slot, head->channel, ret, why);
     if (err == OK && ret->found)
         err = look_up_whether_deleted(msg, head, ret, why);
     else if (err == OK)
         err = find_forgotten(msg, slot, ret, why);
-    /* If the first message still exists, a true retry must have the same payload. */
     if (err == OK && ret->found && !ret->deleted && !has_compared_too_much(msg))
         err = compare_payload(msg, head, message->payload, ret, why);
 
@@ -219,8 +210,8 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
     uint64_t removed_rows = 0;
     uint32_t drop_count = 0;
 
-    /* The list begins with the oldest generation. Dropped rows must leave the slot's digest; each generation keeps the
-     * sum of their hashes, so they need not be read. */
+    /* Dropped rows must leave the slot's digest; each generation keeps the sum of their hashes, so they need not be
+     * read. */
     while (drop_count + 1 < slot->state.generations_count &&
            slot->state.generations[drop_count + 1].started_ms <= before_ms) {
         const struct generation *old = &slot->state.generations[drop_count++];
@@ -247,7 +238,6 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
         return err;
     assert(msg->fresh == NULL);
 
-    /* The list of generations is itself a row. put_generations needs its old hash to update the digest. */
     struct hash128 old_hash =
         slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, slot_encode_generations(&slot->state, &msg->arena));
 

@@ -63,7 +63,6 @@ static void ids_put(struct dedup_ids *ids, uint32_t fingerprint)
     }
 }
 
-/* Returns true if the set certainly does not have the fingerprint. */
 static bool ids_lack(struct dedup_ids *ids, uint32_t fingerprint)
 {
     if (!ids->is_filter)

@@ -6,19 +6,17 @@
  * the channel row, and adds a record to the delete log. Stored deleted ranges never overlap or touch: a new range is
  * merged with its neighbours, and replaces them.
  *
- * The deleted messages are not read. Each message row has the running totals of its channel, and a deleted range keeps
- * the totals at both of its edges. The difference between the totals at the end of a range and those before its start
- * is what the delete removes. So deleting 10,000 messages reads two rows. Only edited messages are visited one by one,
- * because an edit does not update the totals (edit.c).
+ * The deleted messages are not read. The difference between the running totals at the end of a range and those before
+ * its start is what the delete removes. So deleting 10,000 messages reads two rows. Only edited messages are visited
+ * one by one, because an edit does not update the totals (edit.c).
  *
  * A request may find that an earlier delete has already removed its messages. If an operator later undoes the earlier
  * delete, these messages must stay deleted. So the request leaves a note in the delete log, which changes nothing in
  * the channel. A repetition of the request adds no second note, so that retries cannot fill the delete log. A periodic
- * trim asks for more at each run, so its note replaces the previous one.
+ * delete by time or number asks for more at each run, so its note replaces the previous one (record_is_idle_trim).
  *
- * Other slots wait while a command is applied, so its work is limited (msg/work.h). If that is not enough, the command
- * deletes only the first part of its ranges. Its record and its result name that part, and the caller sends another
- * command for the rest. */
+ * At a budget of msg/work.h, the command deletes only the first part of its ranges. Its record and its result name that
+ * part. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -68,7 +66,7 @@ struct removal {
     struct hash128 replaced_rows_hash; /* the sum of their row_deleted_hash */
     struct totals replaced_totals;     /* size and hash of the messages that those ranges once held */
 
-    /* The notes that the note of an idle trim replaces, the newest first. */
+    /* The notes that an idle trim replaces, the newest first. */
     struct row_delete_record *old_notes[OLD_NOTES_MAX];
     uint32_t old_notes_count;
     uint64_t replaces_from;
@@ -134,8 +132,7 @@ static bool is_beyond_last(const struct head *head, const struct command *comman
     return delete_->ranges[delete_->ranges_count - 1].end > head->last_seq;
 }
 
-/* Returns the running totals before a message: its own totals, minus the message as it was before any edit. The totals
- * count that first version, and edit.excess is how much the current size and hash differ from it. */
+/* Returns the running totals before a message: its own totals, minus the message as it was before any edit. */
 static struct totals totals_before(const struct head *head, uint64_t seq, const struct row_message *row)
 {
     struct hash128 hash = row_message_hash(head->slot, head->channel, seq, row);
@@ -155,7 +152,6 @@ static enum err totals_from_next(struct msg *msg, const struct head *head, uint6
     return err;
 }
 
-/* Describes a failed read of a message in `why`, and returns the error to report. */
 static enum err message_read_error(const struct head *head, uint64_t seq, enum err err, struct why *why)
 {
     /* A missing row is damage too: every seq has a message row or is in a deleted range. */
@@ -227,7 +223,6 @@ static enum err read_edge_totals(struct msg *msg, const struct head *head, struc
     return err;
 }
 
-/* Adds a stored deleted range to those that the delete will replace. */
 static void plan_to_replace(struct msg *msg, const struct head *head, const struct row_deleted *old,
                             struct removal *removal)
 {
@@ -423,7 +418,6 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
            limits.max_bytes != planned->max_bytes || limits.max_idle_ms != planned->max_idle_ms;
 }
 
-/* Returns the record that the delete would have. */
 static struct row_delete_record record_of(const struct head *head, const struct command *command,
                                           const struct removal *removal, uint64_t log_index)
 {
@@ -496,8 +490,7 @@ static enum err find_old_notes(struct msg *msg, const struct slot *slot, const s
     return OK;
 }
 
-/* Decides what a planned delete writes: its changes and a record (DELETE_EXECUTED), only a note (DELETE_NOTED), or
- * nothing (DELETE_REDUNDANT). `record` is the record that it would write. */
+/* Decides what a planned delete writes. `record` is the record that it would write. */
 static enum err choose_outcome(struct msg *msg, const struct head *head, const struct row_delete_record *record,
                                enum outcome *ret, struct why *why)
 {
@@ -573,11 +566,9 @@ static void put_deleted_ranges(struct msg *msg, struct slot *slot, struct head *
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
 
-    /* Forgetting an empty channel can take several commands, and row.forgotten says how far they have come. The channel
-     * changes now, so any such attempt must start over. */
+    /* The channel changes, so an unfinished attempt to forget it must start over. */
     head->row.forgotten = (struct forget_progress){0};
-    /* The store shows the old deleted ranges until the open batch is written. Note which batch has this delete, so that
-     * a later command knows to write that batch before it searches the channel's deleted ranges. */
+    /* Until this batch is written, the store shows the old deleted ranges. */
     head->deleted_batch_no = msg->batch_no;
 }
 
@@ -589,7 +580,6 @@ void delete_put_record(struct msg *msg, struct slot *slot, const struct row_dele
     assert(holds_covering(&slot->rules.holds, record->channel) == NULL); /* no legal hold forbids the delete */
 
     store_put_delete_record(msg->batch, slot->id, record);
-    /* A note changes nothing, so clients that follow the channel need not learn of it. */
     if (!record_is_note(record))
         recent_add_delete(msg->recent, slot->id, record->log_index, record->channel);
 
@@ -608,9 +598,7 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
 
     put_deleted_ranges(msg, slot, head, removal);
 
-    /* put_deleted_ranges has subtracted each message from the channel's size and the slot's digest as it was first
-     * sent. edits_apply_delete corrects both for the messages that were edited since, and returns the difference in
-     * bytes. */
+    /* put_deleted_ranges has subtracted each message as it was first sent. Correct that for the edited ones. */
     uint64_t last_deleted_seq = removal->ranges[removal->ranges_count - 1].end;
     removal->deleted_bytes += edits_apply_delete(msg, slot, head, &removal->edits, last_deleted_seq);
 
@@ -638,8 +626,8 @@ static void write_record(struct msg *msg, struct slot *slot, const struct head *
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 }
 
-/* Reports what the delete has done in entry->result, from which the client gets its answer. entry->result is NULL if
- * nobody wants the report. A delete that was refused or ignored reports no ranges or counts. */
+/* Reports what the delete has done in entry->result, unless that is NULL. A delete that was refused or ignored reports
+ * no ranges or counts. */
 static void set_result(const struct entry *entry, const struct head *head, const struct removal *removal,
                        enum outcome outcome)
 {
@@ -648,7 +636,7 @@ static void set_result(const struct entry *entry, const struct head *head, const
 
     struct msg_delete_result *ret = &entry->result->deleted;
     ret->err = outcomes[outcome].err;
-    ret->logged = outcome == DELETE_EXECUTED || outcome == DELETE_NOTED; /* it has added to the delete log */
+    ret->logged = outcome == DELETE_EXECUTED || outcome == DELETE_NOTED;
     ret->first_seq = head_first_seq(head);
     ret->last_seq = head->last_seq;
     ret->deleted_at_ms = entry->command->time_ms;
@@ -716,17 +704,12 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err == OK)
         err = normalize_ranges(msg, head, &command->delete_, &removal, why);
 
-    /* A forgotten channel has no messages to delete, but an undo could bring them back, so the request must be
-     * remembered. A note cannot be used, because it would store the channel's name again. forget_seal records the
-     * request under a hash of the name instead. It does nothing if no such channel was forgotten. */
+    /* A note would store the name of a forgotten channel again, so the request goes into its seal instead. */
     if (err == OK && may_be_for_forgotten_channel(head, command))
         err = forget_seal(msg, slot, entry, head->channel, demand_of(&command->delete_), why);
     if (err != OK)
         return err;
 
-    /* A range that ends after the channel's last seq is refused, unless the command allows cutting it. A command that
-     * names only seqs which the channel has not reached is ignored. An outdated automatic delete is ignored too: for
-     * example, the channel had too many messages when the leader planned the delete, but its limit was raised since. */
     enum outcome outcome = DELETE_IGNORED;
     if (is_beyond_last(head, command)) {
         outcome = DELETE_BEYOND_LAST;
@@ -739,7 +722,6 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
             return err;
     }
 
-    /* A real delete changes the channel and writes a record. A note is a record alone. */
     if (outcome == DELETE_EXECUTED)
         write_changes(msg, slot, head, entry, &removal);
     if (outcome == DELETE_EXECUTED || outcome == DELETE_NOTED)

@@ -2,10 +2,9 @@
 /* Applies the command EDIT, which replaces the payload of a message. The old payload counts as deleted, so the edit
  * writes a delete record. That record tells purges, certificates, clients and restores about the old payload.
  *
- * The message row is written again, with a new salt. Its running totals (struct totals) do not change, because later
- * rows build on them. The difference between the new size and hash and those counted in the totals is the message's
- * *excess*. The index of edited messages has a copy of the excess, so that a delete need not read messages. Deltas and
- * queries also use this index to find edited messages.
+ * The message row is written again, with a new salt. Its running totals do not change, because later rows build on
+ * them. The differences go into its excess (struct row_edit). The index of edited messages has a copy of the excess, so
+ * that a delete need not read messages. Deltas and queries also use this index to find edited messages.
  *
  * The first case that applies gives the result:
  * 1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
@@ -39,7 +38,6 @@ static enum err message_read_error(const struct head *head, enum err err, uint64
  * clears target->result.duplicate, unless the last edit's delete record still exists and shows an erasure. */
 static enum err check_duplicate_was_erasure(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
 {
-    /* The lookup below sees only the store, so first write the pending changes to it. */
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
@@ -81,7 +79,6 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
     enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
     const struct head *head = ret->head;
 
-    /* The reads below see only the store. So write the open batch first if it changes the channel. */
     if (err == OK && head_is_changed_in_batch(msg, head))
         err = msg_apply_flush(msg, why);
     if (err != OK || edit->seq > head->last_seq)
@@ -103,11 +100,9 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
     if (!repeats_last_edit(&ret->row, edit))
         return OK;
 
-    /* The message's last edit made the same change, so this is a retry. It gets the result of that edit. */
     ret->result.duplicate = true;
     ret->result.delete_index = ret->row.edit.log_index;
 
-    /* But a request to erase the old payload is a retry only if that edit erased it too. */
     bool erases = (command->flags & COMMAND_ERASE) != 0;
     return erases ? check_duplicate_was_erasure(msg, slot->id, ret, why) : OK;
 }
@@ -147,7 +142,6 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     row.body.edited_ms = MIN(row.body.edited_ms, (uint64_t)INT64_MAX); /* the limit of the field edited_at */
     row.edit.log_index = entry->index;
 
-    /* row.totals stay as they are, because later rows build on them. The differences go into the excess instead. */
     uint64_t size_change = (uint64_t)edit->payload.len - old->body.payload.len;
     struct hash128 hash_change = hash128_sub(row_message_hash(slot->id, head->channel, edit->seq, &row),
                                              row_message_hash(slot->id, head->channel, edit->seq, old));
@@ -164,8 +158,6 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     head->row.deleted_bytes -= size_change;
     if (old->edit.log_index == 0) /* the first edit of this message */
         head->row.edited_count++;
-    /* The old payload counts as deleted. So raise the channel's count of deletes and edits, and note which batch has
-     * the latest one. A later command then knows whether it must write that batch before it searches the store. */
     head->row.delete_version++;
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
@@ -194,7 +186,6 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
     record.origin.replaced_version = message_version(&old->body);
     delete_put_record(msg, slot, &record);
 
-    /* Store this entry's index as that of the slot's latest erasure, which makes the nodes purge at once. */
     if (record.origin.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
@@ -211,8 +202,7 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
         return err;
 
     struct msg_edit_result *result = &target.result;
-    /* A wrong version or a blocked sender sets result->err. If there is no message, target.row is zeroed, and
-     * result->err keeps the error of look_up_target. */
+    /* If there is no message, target.row is zeroed, and result->err keeps the error of look_up_target. */
     check_conditions(result, &entry->command->edit, user_is_blocked(slot, target.row.body.from_uid));
     if (result->err == OK && !result->duplicate) {
         replace_payload(msg, slot, entry, &target);
@@ -244,9 +234,9 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
 
 /* ---- deletes of edited messages ---------------------------------------------------------------- */
 
-/* A delete must subtract the excess of each edited message that it removes. This function adds those messages to
- * *edits. `ranges` are the seqs to delete. It seeks once in the index of edited messages, to ranges[*next_range], and
- * advances *next_range past the ranges that it finishes (at least one). edits_find calls it again for the rest.
+/* Adds the edited messages in `ranges` to *edits. It seeks once in the index of edited messages, to
+ * ranges[*next_range], and advances *next_range past the ranges that it finishes (at least one). edits_find calls it
+ * again for the rest.
  *
  * count_max limits the work of one command. When *edits has that many messages, `ranges` and *ranges_count are cut to
  * end at the last listed message. A later command deletes the remaining seqs. */

@@ -23,7 +23,6 @@ struct notifications {
     struct buf encoded;
 };
 
-/* Writes or reads one notification, depending on the codec. */
 static void encode_or_decode_notification(struct codec *codec, uint32_t *slot, struct msg_due *due)
 {
     codec_u32(codec, slot, SLOTS_MAX - 1);
@@ -32,7 +31,6 @@ static void encode_or_decode_notification(struct codec *codec, uint32_t *slot, s
     CODEC_NUMBERS(codec, &due->due_ms, &due->ttl_from_ms);
 }
 
-/* Adds a notification to those of the open batch. */
 static void notify(struct msg *msg, uint32_t slot, struct msg_due due)
 {
     struct codec codec = codec_writer(&msg->batch_notifications);
@@ -58,7 +56,7 @@ void expiry_publish(struct msg *msg)
 
 void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
 {
-    /* Tell the apply thread to keep notifications from now on, because someone takes them. */
+    /* Tell the disk thread to keep notifications from now on, because someone takes them. */
     if (!atomic_load(&msg->has_scheduler))
         atomic_store(&msg->has_scheduler, true);
 
@@ -127,7 +125,7 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
     struct retention limits = limits_in_force(slot, head);
     uint64_t message_count = head->last_seq - head->row.deleted_count;
 
-    store_put_ttl(msg->batch, slot->id, head->channel, seq, row); /* does nothing without a ttl */
+    store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
 
     /* Tell the scheduler where the new row is in the ttl index, which is ordered by the exact time of expiry. */
     if (row->body.expire_s != 0)
@@ -200,7 +198,7 @@ enum err rules_load(struct msg *msg, struct slot *slot, struct why *why)
     struct retention_rules rules;
     arena_init(&arena);
     enum err err = rules_read(msg->store, /* snapshot */ NULL, slot->id, &arena, &rules, why);
-    if (err == OK && rules.revision != 0) /* 0: the slot has never had rules */
+    if (err == OK && rules.revision != 0)
         rules_set_in_memory(msg, slot, &rules);
     arena_done(&arena);
     return err;
@@ -258,8 +256,6 @@ enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry 
 {
     const struct command_drop_ttls *drop = &entry->command->drop_ttls;
 
-    /* The removal needs no heads. They are loaded for msg_apply, which afterwards asks the cache whether the command
-     * has named a channel that no longer exists. */
     enum err err = drop_ttls_cache_heads(msg, slot, drop, why);
     for (uint32_t i = 0; err == OK && i < drop->count; i++)
         store_remove_ttl(msg->batch, slot->id, drop->rows[i].channel, drop->rows[i].expires_ms, drop->rows[i].seq);

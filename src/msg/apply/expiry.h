@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private header of src/msg: retention rules, the ttl index, and notifications. A notification tells the leader,
  * through msg_take_due, that a channel is *due*: it must be checked for expired messages.
- * Thread: the apply thread, except rules_read and own_limits. */
+ * Thread: the disk thread, except rules_read and own_limits. */
 #ifndef MSG_APPLY_EXPIRY_H
 #define MSG_APPLY_EXPIRY_H
 
@@ -11,13 +11,11 @@
  * NULL, reads the current state. */
 MUST_USE enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct arena *arena, struct retention_rules *ret, struct why *why);
-/* Reads the stored retention rules and legal holds into slot->rules. Called when a slot is loaded into memory. */
+/* Reads the stored retention rules and legal holds into slot->rules. */
 MUST_USE enum err rules_load(struct msg *msg, struct slot *slot, struct why *why);
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
-/* Applies DROP_TTLS, which removes the listed rows from the ttl index. */
 MUST_USE enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Brings the heads of the command's channels into the cache. After the command, msg_apply asks the cache whether these
- * channels still exist, because the name of one that is gone must be purged from the files. */
+/* Brings the heads of the command's channels into the cache. names_absent_channel in msg.c needs them. */
 MUST_USE enum err drop_ttls_cache_heads(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop,
                                         struct why *why);
 

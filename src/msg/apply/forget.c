@@ -10,8 +10,8 @@
  * - The channel row is removed. Its single deleted range stays under a pseudonym (store/forgotten.h), so that a new
  *   channel with this name uses no seq again. A last delete record says that the channel is gone, and causes a purge.
  *
- * A later request to delete messages of the channel finds nothing, and cannot leave a record. It seals the row of the
- * pseudonym instead, so that no undo brings these messages back. An erasure seals all of them at once.
+ * A later request to delete messages of the channel cannot leave a record, and extends the seal instead (struct
+ * forgotten). An erasure seals all messages at once.
  *
  * One command changes a limited number of rows. If more are left, the channel stays, and the caller sends another
  * command. The channel row stores the progress, so the next command does not step over the removed rows again. Each
@@ -24,7 +24,6 @@
 
 enum { RECORD_BYTES_PER_STEP = 1024 }; /* see WORK_FORGET_STEPS */
 
-/* The state of one FORGET command while it is applied. */
 struct forget {
     struct msg *msg;
     struct slot *slot;
@@ -59,9 +58,8 @@ static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pse
     store_put_deleted(msg->batch, slot->id, pseudonym, &row);
 }
 
-/* Stores `seq`, the channel's last seq, under its pseudonym, so that a new channel with this name begins after it.
- * An erasure also seals all seqs up to it. Writes nothing if the channel has used no seq, so the row of an earlier
- * channel with this name then stays. */
+/* Stores `seq`, the channel's last seq, under its pseudonym. An erasure also seals all seqs up to it. Writes nothing if
+ * the channel has used no seq, so the row of an earlier channel with this name then stays. */
 static enum err save_last_seq(const struct forget *forget, uint64_t seq)
 {
     struct pseudonym pseudonym_buffer;
@@ -193,15 +191,13 @@ static void anonymize_dedup_row(struct forget *forget, struct generation *genera
     forget->progress.id = id;
 }
 
-/* Takes the channel's name out of its dedup rows of one generation. The rows are still needed to recognize retries, so
- * they move to the placeholder channel CHANNEL_FORGOTTEN. Each row counts as one step. After WORK_FORGET_STEPS steps,
- * the remaining rows are left to the next FORGET. */
+/* Calls anonymize_dedup_row for the channel's rows of one generation. Each row counts as one step. After
+ * WORK_FORGET_STEPS steps, the remaining rows are left to the next FORGET. */
 static enum err anonymize_dedup_rows(struct forget *forget, struct generation *generation)
 {
     struct store_raw_range range = {
         .family = STORE_DEDUP, .slot = forget->slot->id, .channel = &forget->channel, .generation = generation->id};
 
-    /* forget->progress says at which generation and row the previous FORGET has stopped. Continue there. */
     if (generation->id < forget->progress.generation)
         return OK;
     if (generation->id == forget->progress.generation)
@@ -263,7 +259,7 @@ static enum err remove_ttls(struct forget *forget)
 }
 
 /* Removes the last rows of an empty channel: the channel row, its deleted range, and its rows in the ttl index. Saves
- * the last seq under a pseudonym, so that a new channel with the same name uses no seq again. */
+ * the last seq under a pseudonym. */
 static enum err remove_channel(struct forget *forget, const struct head *head)
 {
     struct msg *msg = forget->msg;
@@ -364,9 +360,7 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     bool is_gone = false;
     const struct slot before = *slot; /* to restore the digest and counts if remove_name_from_rows fails halfway */
 
-    /* The channel's delete records get `trace` in place of the name.
-     *
-     * Every FORGET brings a random name_key, but all pseudonyms of a slot must be hashed with the same key. So the key
+    /* Every FORGET brings a random name_key, but all pseudonyms of a slot must be hashed with the same key. So the key
      * of the slot's first FORGET stays in use (last_forget_index is 0 until then). */
     struct forget forget = {.msg = msg,
                             .slot = slot,
@@ -397,12 +391,10 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     else
         head_put_row(msg, slot, head, head->row.log_index);
 
-    /* The first FORGET stores its name_key for all later ones. */
     if (slot->state.last_forget_index == 0)
         slot_put_index(msg, slot, STORE_SLOT_NAME_KEY, &slot->state.name_key, forget.name_key);
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.last_forget_index, entry->index);
 
-    /* The slot also remembers its latest erasure, which needs a purge at once. */
     if ((entry->command->flags & COMMAND_ERASE) != 0)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
     slot->state_changed = true;

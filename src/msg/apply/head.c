@@ -89,7 +89,6 @@ struct channel_rows head_rows(const struct msg *msg, const struct head *head)
     return (struct channel_rows){msg->store, msg->snapshot, head->slot, head->channel, &head->row};
 }
 
-/* Describes in `why` that `what` of the head's channel cannot be read. Returns err. */
 static enum err head_read_error(const struct head *head, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "cannot read the %s of channel %u/'%.*s' in slot %u", what, head->channel.type,
@@ -143,8 +142,8 @@ static enum err load_last_message(struct msg *msg, const struct slot *slot, stru
     head->last_timestamp_ms = last.timestamp_ms;
     head->totals = last.totals;
 
-    /* A message id contains the log index of the entry that stored the message. A message and the applied index are
-     * written in one batch, so a message from a later entry means that the store is damaged. */
+    /* A message and the applied index are written in one batch, so a message from a later entry means that the store is
+     * damaged. */
     if (message_id_log_index(last.message_id) > slot->applied.index)
         return head_read_error(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
     return OK;
@@ -184,8 +183,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     struct head *head = map_find(msg->heads, key); /* no lock: other threads only read the map */
     add_to_counter(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
 
-    /* The head is cached. The current entry may change it, so mark it as valid only from this entry on. Threads that
-     * read an older snapshot then do not use it (head_copy). */
+    /* The current entry may change the head, so head_copy must not give it to readers of older snapshots. */
     if (head != NULL) {
         lock_heads(msg);
         head->valid_from = slot->applied.index + 1;
@@ -196,7 +194,6 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
         return OK;
     }
 
-    /* The head is not in the cache: load it, and add it. */
     head = alloc_zero(sizeof(*head) + channel.id.len);
     head->slot = slot->id;
     memcpy(head->id_bytes, channel.id.data, channel.id.len);
@@ -323,7 +320,6 @@ enum err heads_trim(struct msg *msg, struct why *why)
     while (atomic_load(&msg->heads_bytes) > msg->heads_max_bytes) {
         struct head *head = CONTAINER_OF(list_first(&msg->heads_lru), struct head, lru);
 
-        /* An evicted head is loaded again from the store, which must then have its changes. */
         if (head_is_changed_in_batch(msg, head)) {
             enum err err = msg_apply_flush(msg, why);
             if (err != OK)

@@ -41,9 +41,7 @@ const struct hold *hold_against(const struct slot *slot, const struct command *c
 enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
                      struct why *why)
 {
-    /* Load the channel's head, only to get it into the cache. Afterwards, msg_apply looks in that cache to see whether
-     * the channel exists. Without the head, it would conclude that the channel is gone, and needlessly purge the
-     * channel's name from the Raft log. */
+    /* Load the head only for names_absent_channel in msg.c, which would otherwise take the channel for gone. */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_to_remove_from(entry->command), &head, why);
     if (err != OK)

@@ -54,8 +54,7 @@ struct search {
     enum err err;
 };
 
-/* The visitor of search_index: reads the job of an index entry into search->found. Returns whether the search
- * continues. */
+/* Reads the job of an index entry into search->found. */
 static bool add_found(void *arg, const struct job_entry *entry)
 {
     struct search *search = arg;
@@ -111,13 +110,11 @@ enum err jobs_find_id(struct job_lookup lookup, struct bytes id, struct job_rows
 enum err jobs_find_expired(struct job_lookup lookup, uint64_t old_floor, uint64_t floor, struct expired_jobs *ret,
                            struct why *why)
 {
-    /* Read the jobs in the order of their last change, from the old floor up to the new floor. */
     struct search search = {lookup, jobs_changed_after(old_floor), .max_sort_key = floor};
     struct job_rows expired;
     enum err err = search_index(&search, &expired, why);
 
-    /* A job that blocks a user does not expire, because its row is what stores the block. A job with awaits_lift must
-     * be repeated after a legal hold is lifted, so it is kept as a reminder. */
+    /* A job that blocks a user does not expire, because its row is what stores the block. */
     *ret = (struct expired_jobs){0};
     for (uint32_t i = 0; i < expired.count; i++) {
         if (expired.rows[i].blocks)
@@ -198,8 +195,7 @@ bool msg_has_running_erasure(struct msg *msg)
     return atomic_load(&msg->running_erasures) > 0;
 }
 
-/* The visitor for the index of jobs that block a user: adds the entry's user to the blocked users in memory. Does
- * nothing if the slot is NULL. */
+/* Adds the entry's user to the blocked users in memory. Does nothing if the slot is NULL. */
 static bool load_block(void *slot_or_null, const struct job_entry *entry)
 {
     struct slot *slot = slot_or_null;
@@ -298,7 +294,7 @@ static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const
                                  .job = command->job,
                                  .selection = command->selection,
                                  .blocks = command->blocks,
-                                 .has_blocked = command->blocks, /* stays set when the block is lifted */
+                                 .has_blocked = command->blocks,
                                  .erases = command->erases,
                                  .is_partial = slot->id == 0, /* until the step SPREAD says that all slots have it */
                                  .origin = command->origin,
@@ -336,7 +332,7 @@ static enum delete_job_state next_state(enum delete_job_state state, enum delete
 }
 
 /* Finds the selected channels whose id is selection->channel_id; there is at most one for each channel type. Appends
- * their internal numbers (row_channel.number), by which an ended job can refer to them without their names. */
+ * their numbers (row_channel.number). */
 static enum err list_channels_with_id(struct job_lookup lookup, const struct selection *selection, struct buf *numbers)
 {
     struct store_value value;
@@ -461,11 +457,6 @@ static enum err list_channels_of_users(struct job_lookup lookup, const struct us
 static enum err record_user_channels(struct job_lookup lookup, struct row_delete_job *row,
                                      const struct user_rows *users, struct why *why)
 {
-    /* Two kinds of jobs that select users need the list (job_concerns_erasures):
-     * - An erasure, for its own purge.
-     * - An ordinary job that removes its user rows. Suppose that it deletes Ann's messages, and Ann is erased later,
-     *   while their bytes are still in the files. Her user rows are gone, so only this list has the channels to
-     *   purge. */
     if (!job_has_users(row) || !job_concerns_erasures(row) || users->has_more)
         return OK;
 
@@ -484,8 +475,8 @@ static enum err record_user_channels(struct job_lookup lookup, struct row_delete
     return why_set(why, err, "cannot read the channels of a user in slot %u", lookup.slot);
 }
 
-/* Makes all reads for the end of a job, and returns its next user rows. The job is about to lose its names, so this
- * records in `row` what they have selected. row->state must already say how the job ends. */
+/* Makes all reads for the end of a job, and returns its next user rows. Records in `row` what its names have selected.
+ * row->state must already say how the job ends. */
 static enum err read_for_end(struct job_lookup lookup, const struct command_delete_job *command,
                              struct row_delete_job *row, struct user_rows *ret_users, struct why *why)
 {
@@ -542,20 +533,20 @@ static void end_job(struct msg *msg, struct slot *slot, const struct entry *entr
 
     row->ended_index = entry->index;
     row->ended_ms = entry->command->time_ms;
-    /* END and END_HELD carry the job's results. last_index is the log index of its last delete. */
+    /* END and END_HELD carry the job's results. */
     row->deletes = command->deletes;
     row->messages = command->messages;
     row->last_index = command->last_index;
     row->held_messages = command->held_messages;
-    row->awaits_lift = row->state == DELETE_JOB_HELD; /* to be repeated after the legal hold is lifted */
+    row->awaits_lift = row->state == DELETE_JOB_HELD;
     remove_running(msg, slot, row);
 }
 
 /* Applies a command to the existing job `old`, and writes the job's row if it changes. The steps END, END_HELD and
  * CANCEL end a running job. A command can also clear these flags, even in an ended job:
- * - blocks: new messages of the job's user are refused. UNBLOCK and CANCEL clear it.
- * - is_partial: the job may not have begun in all slots yet. SPREAD and CANCEL clear it.
- * - awaits_lift: the job must be repeated after a legal hold is lifted. CANCEL clears it. */
+ * - blocks: UNBLOCK and CANCEL clear it.
+ * - is_partial: SPREAD and CANCEL clear it.
+ * - awaits_lift: CANCEL clears it. */
 static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                            const struct row_delete_job *old, struct why *why)
 {
@@ -589,14 +580,12 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
         end_job(msg, slot, entry, &row);
     }
 
-    /* Clear the names of an ended job, because they can be personal data. Only the name of a blocked user stays. */
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold_names(&row);
 
-    /* Setting the slot's erase_index requests an immediate purge of all deletes up to this entry. An erasure that has
-     * ended needs one even if it has deleted nothing here: messages that were deleted earlier may still be in the
-     * files. A later change, such as UNBLOCK, requests one too, because a job's row can expire only if a purge has run
-     * since its last change. */
+    /* An erasure that has ended needs an urgent purge even if it has deleted nothing here: messages that were deleted
+     * earlier may still be in the files. A later change, such as UNBLOCK, requests one too, because a job's row can
+     * expire only if a purge has run since its last change. */
     if (row.state != DELETE_JOB_RUNNING && row.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
@@ -642,7 +631,7 @@ static enum err read_command_targets(struct job_lookup lookup, const struct comm
 enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_delete_job *command = &entry->command->delete_job;
-    struct command_targets targets; /* the existing jobs that the command names, and the user that it unblocks */
+    struct command_targets targets;
     enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err == OK)
         err = read_command_targets(lookup_of(msg, slot->id), command, &targets, why);

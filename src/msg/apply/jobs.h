@@ -57,11 +57,9 @@ void job_withhold_names(struct row_delete_job *row);
 MUST_USE enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why);
 /* Only reads the rows that jobs_load needs, to bring them into the store's cache and to find damage. */
 MUST_USE enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why);
-/* Applies DELETE_JOB. Depending on its `step`, the command begins a job, or changes existing jobs: for example, it ends
- * one, or lifts their block of a user. */
+/* Applies DELETE_JOB. */
 MUST_USE enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Makes a dry run of a DELETE_JOB command, to find damaged rows before the command enters the log. It reads the rows
- * that job_apply would read, and changes nothing. */
+/* Reads the rows that job_apply would read. */
 MUST_USE enum err job_check(struct msg *reader, uint32_t slot, const struct command_delete_job *command,
                             struct why *why);
 

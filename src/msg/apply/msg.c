@@ -47,7 +47,7 @@ struct msg *msg_new(const struct msg_options *options)
     msg->recent = recent_new(msg->slot_count, options->recent_changes != 0 ? options->recent_changes : recent_changes);
 
     /* ids_key is the key for hashing ids that clients choose. It must be secret, or a client could choose ids that
-     * collide. So take it from starts[0], the random bytes that the node draws each time it starts. */
+     * collide. So take it from the random nonce of this start. */
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
 
     msg->blocks = blocks_new(msg->slot_count);
@@ -95,7 +95,6 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     /* The batch must contain only whole entries. */
     assert(store_batch_count(msg->batch) == msg->batch_count_after_last_entry);
 
-    /* The applied index and the digest of each slot go into the same batch as its rows. */
     struct arena arena;
     arena_init(&arena);
     for (uint32_t i = 0; i < msg->touched_count; i++) {
@@ -115,8 +114,8 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     msg->batch_no++;
     dedup_clear_fresh(msg);
 
-    /* Make the changed heads visible to other threads before the rows are written. Otherwise a reader could see a new
-     * message in the store, but still get the channel's old last seq from the cache. */
+    /* Without this, a reader could see a new message in the store, but still get the channel's old last seq from the
+     * cache. */
     heads_publish(msg);
     enum err err = store_write(msg->store, msg->batch, /* sync */ false, why);
     msg->batch_count_after_last_entry = msg->batch_bytes_after_last_entry = 0;
@@ -142,7 +141,7 @@ static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index,
     msg->batch_bytes_after_last_entry = store_batch_bytes(msg->batch);
     slot->applied.index = index;
     slot->applied.term = term;
-    recent_end_entry(msg->recent, slot->id, index); /* the cache of the latest changes now has this entry */
+    recent_end_entry(msg->recent, slot->id, index);
     slot_mark_changed_in_batch(msg, slot);
 
     if (store_batch_bytes(msg->batch) > msg->batch_max_bytes) {
@@ -199,9 +198,6 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
 
 /* Returns whether the command names a channel that does not exist. Always returns false for the kinds of commands that
  * request their own purges.
- *
- * The name of a forgotten channel must disappear from all files. But a later command for that channel, such as a
- * DELETE, writes the name into the Raft log again. So the caller requests a purge if this function returns true.
  *
  * Call it right after the command is applied. Applying has cached the heads of the command's channels, so head_is_known
  * tells whether they exist. */
@@ -268,7 +264,6 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
     uint64_t reads_before = store_thread_reads();
     enum err err = run_command(msg, slot, entry, why);
     if (err == OK) {
-        /* If the command names a forgotten channel, the name is in the Raft log again, and must be purged again. */
         request_purge_if_channel_absent(msg, slot, entry);
         work_count_entry(msg, entry->command->kind, store_thread_reads() - reads_before);
         err = finish_entry(msg, slot, entry->index, entry->term, why);

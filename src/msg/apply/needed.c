@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the rows that a command will need, without applying the command. This loads the rows into the store's cache, so
- * that the thread that applies commands need not wait for the disk. It also finds damaged rows before the command is
- * logged.
+ * that the disk thread need not wait for the disk. It also finds damaged rows before the command is logged.
  *
- * The functions run on any thread. They call the same lookups as the apply thread, but on `reader`, a temporary struct
- * msg that never writes. The reader uses a snapshot of the store, because the apply thread keeps writing meanwhile. */
+ * The functions run on any thread. They call the same lookups as the disk thread, but on `reader`, a temporary struct
+ * msg that never writes. The reader uses a snapshot of the store, because the disk thread keeps writing meanwhile. */
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
 #include "msg/apply/proof.h"
@@ -31,13 +30,11 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     if (err != OK)
         return err;
 
-    /* Without a batch, proofs_remove_old only reads. */
     return proofs_remove_old(reader->store, /* batch */ NULL, slot, floor.requested,
                              /* ret_removed_hash */ &(struct hash128){0}, why);
 }
 
-/* Reads the rows that applying the command would read. That loads them into the store's cache, and returns an error if
- * one is damaged. The values are discarded. */
+/* Reads the rows that applying the command would read. */
 static enum err check_command(struct msg *reader, uint32_t slot_id, const struct command *command, struct why *why)
 {
     struct slot slot = slot_for_reading(slot_id);
@@ -115,13 +112,13 @@ enum err msg_check_needed_rows(struct msg *msg, uint32_t slot, struct bytes enco
 }
 
 /* Loads the rows that one message of an append will need into the store's cache. `missing` is the position of that
- * message in the append. Makes the same lookups as the apply thread, and discards their results. */
+ * message in the append. */
 static enum err preload_message_rows(struct msg *reader, struct slot *slot, const struct command_append *append,
                                      struct msg_missing_message missing, struct why *why)
 {
     const struct command_part *part = &append->parts[missing.part];
 
-    /* The lookups take the channel's head as an argument. If the apply thread already has the head (missing.has_head),
+    /* The lookups take the channel's head as an argument. If the disk thread already has the head (missing.has_head),
      * loading it again would be wasted work, so pass a dummy. The lookups skip some reads for a channel that is new or
      * has no deletes. To prevent that, the dummy describes an old channel with a deleted message. */
     struct head dummy = {.slot = slot->id,
@@ -132,7 +129,7 @@ static enum err preload_message_rows(struct msg *reader, struct slot *slot, cons
 
     struct dedup_hit hit;
     struct original_found found = {0};
-    uint64_t seq_base = 0; /* the seq after which the channel begins if it is new */
+    uint64_t seq_base = 0;
     enum err err = missing.has_head ? OK : append_look_up_channel(reader, slot, part->channel, &head, &seq_base, why);
 
     /* An imported message is first compared with what the channel already has. */
@@ -140,7 +137,7 @@ static enum err preload_message_rows(struct msg *reader, struct slot *slot, cons
         err = original_look_up(reader, head, seq_base, &part->messages[missing.message],
                                &part->originals[missing.message], &found, why);
 
-    /* original_look_up sets result.seq if the message is a duplicate or is refused. No more rows are needed then. */
+    /* A duplicate or a refused message needs no more rows. */
     if (err != OK || found.result.seq != 0)
         return err;
     return append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why);
@@ -165,7 +162,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     struct slot slot = slot_for_reading(slot_id);
     reader_open(&reader, msg);
 
-    /* Read the slot's state. If the apply thread has yet to open the slot, also read the other rows that slot_open
+    /* Read the slot's state. If the disk thread has yet to open the slot, also read the other rows that slot_open
      * needs. An entry without a command (`encoded` is empty) needs nothing else. */
     enum err err = slot_read_state(reader.store, reader.snapshot, slot_id, &slot.state, why);
     if (err == OK && !missing->is_slot_open)
@@ -189,11 +186,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     return err;
 }
 
-/* Returns true if the edit would change a message whose sender is blocked. The leader can then refuse the edit before
- * its payload reaches the Raft log.
- *
- * The caller has forbidden disk reads, so the result is false if the message is not in memory. That is safe, because
- * the edit is checked again when it is applied. */
+/* Does the work of msg_edit_is_blocked. The caller has forbidden disk reads. */
 static bool is_edit_blocked(struct msg *msg, uint32_t slot_id, const struct command *edit)
 {
     struct msg reader;

@@ -72,8 +72,8 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
     if (original->import_position.time_ms > now_ms)
         *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
     else if (original->seq == 0 && is_forgotten)
-        /* A forgotten channel has lost its import position, so the message could be a deleted one. The message has no
-         * seq of its own to report, so the refusal names the first seq of the forgotten channel. */
+        /* The message could be a deleted one. It has no seq of its own to report, so the refusal names the first seq of
+         * the forgotten channel. */
         *ret = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = 1};
     else if (original->seq == 0 && !import_position_is_after(original->import_position, head->row.import_position))
         /* The message was imported before. Without a seq, it is unknown whether it was deleted or edited since. If it
@@ -174,7 +174,7 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
         return OK;
     }
 
-    /* The seq is in use and not deleted, so its message must exist. A missing row means damage. */
+    /* The seq is in use and not deleted, so a missing row means damage. */
     if (message_err != OK)
         return why_set(why, message_err == ERR_NOT_FOUND ? ERR_CORRUPT : message_err,
                        "cannot read message %" PRIu64 " in slot %u", original->seq, head->slot);
@@ -182,9 +182,8 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
     msg->compared_bytes += row.body.payload.len;
 
     /* The seq has a stored message. The imported message is a duplicate if its time (if given), fields and payload all
-     * match. The payloads cannot be compared in two cases:
-     * - is_edited: the stored message is a later version than the imported message.
-     * - is_withheld: the leader has removed the imported payload from the command (withhold.c). */
+     * match. The payloads cannot be compared if the stored message is a later version, or if the leader has withheld
+     * the imported one. */
     bool is_edited = row.body.edits > message->edits;
     bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
     bool is_same_version = row.body.edits == message->edits && has_same_payload;
@@ -235,8 +234,7 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     *ret = (struct original_found){0};
 
     /* A message from another system has no original seq, so there is no stored message to compare it with. The caller
-     * recognizes duplicates by their import position. A message that lacks a position too is refused here if its old
-     * timestamp suggests a copy of a message that was deleted or edited. */
+     * recognizes duplicates by their import position. */
     if (seq == 0) {
         if (original->import_position.count == 0)
             refuse_if_old_copy(head, original, &ret->result);

@@ -1,12 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Records when deleted messages were gone from the files of all nodes, so that clients can be told.
- *
- * A slot's leader asks the nodes for their progress, and writes the result to the log as a PROOF command. The command
- * has three log indexes: all nodes have applied the log up to `applied`, purged the erasures up to `erased`, and purged
- * all deletes up to `purged`.
+/* Applies PROOF, which records how far all nodes have applied the log and purged it (struct msg_proven).
  *
  * These facts stay true: a replica that is added later gets its rows from one that has applied and purged that far. So
- * the values never go back, and whoever reads them need not ask any other node. Each rise of the last two values also
+ * the values never go back, and whoever reads them need not ask any other node. Each rise of `erased` or `purged` also
  * leaves a row with its time, which is the `purged_at` of the deletes that it newly covers. */
 #include "msg/apply/proof.h"
 
@@ -42,7 +38,6 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
     /* The leader collected the nodes' progress before it appended this entry. So a command which claims that the nodes
      * had already applied this entry is invalid, and is ignored. */
     if (command->applied < entry->index) {
-        /* Record the time of each advance: `erased` is for the purge of erasures, `purged` for that of all deletes. */
         if (command->erased > proven->erased)
             put_proof(msg, slot, entry, PURGE_ERASURES, command->erased);
         if (command->purged > proven->purged)
@@ -59,7 +54,6 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
         entry->result->proven = *proven;
 }
 
-/* The visitor of proofs_find: copies the first proof to *ret, and stops. */
 static bool copy_first_proof(void *ret, const struct row_proof *row)
 {
     *(struct row_proof *)ret = *row;
@@ -84,8 +78,7 @@ struct proof_removal {
     struct hash128 removed_hash; /* the sum of the hashes of the removed proofs */
 };
 
-/* The visitor of proofs_remove_old. It gets the proofs up to the floor in order, and removes the one before each. So
- * the last of them stays. */
+/* Is called for the proofs up to the floor in order, and removes the one before each. So the last of them stays. */
 static bool remove_previous(void *arg, const struct row_proof *row)
 {
     struct proof_removal *removal = arg;
@@ -106,7 +99,6 @@ enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint3
     struct proof_removal removal = {.batch = batch, .slot = slot, .floor = floor};
     enum err err = OK;
     for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
-        /* At each old proof, the visitor removes the one before it. So the newest old proof stays. */
         removal.previous = (struct row_proof){0};
         err = store_visit_proofs(store, /* snapshot */ NULL, slot, scope, /* from the first */ 0, remove_previous,
                                  &removal);
@@ -148,9 +140,8 @@ enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum 
     struct row_proof row = {0};
     enum err err = slot_read_state(msg->store, snapshot, slot, &state, why);
 
-    /* state.proven says up to which log index all nodes have purged. If that includes this delete, read the time of the
-     * purge from the first proof that covers log_index. Each advance of the purge stores a proof, so a missing proof
-     * means corruption. For a delete that is not purged yet, `row` stays zero. */
+    /* Each advance of the purge stores a proof, so a missing proof means corruption. For a delete that is not purged
+     * yet, `row` stays zero. */
     if (err == OK && log_index <= proven_purged(state.proven, scope)) {
         err = proofs_find(msg->store, snapshot, slot, scope, log_index, &row);
         if (err != OK)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes a user row once the user has no message left in its channel. The leader searches for such users
- * (msg/sweep.h), and lists them in a DROP_SENDERS command, which this file applies.
+/* Applies DROP_SENDERS, in the two steps of README.md, "How the name of a sender goes".
  *
  * The row cannot be removed together with the user's last message, because two things still need the row:
  *
@@ -10,9 +9,7 @@
  *   that its user was not erased (backup/undo_requests.c). So a row stays while those deletes can be undone: until
  *   they have left the delete log.
  *
- * Nothing says whose messages a delete has removed. So the first command that names a row only marks it as idle, with
- * its own log index: all deletes of the user's messages are older than that. A later command removes the row, once all
- * older deletes of the channel are dropped and purged. A new message of the user clears the mark.
+ * All deletes of a user's messages are older than the mark of an idle row.
  *
  * The leader checks that the users have no message up to the seq in the command. This file checks everything else. */
 #include "msg/apply/senders.h"
@@ -44,10 +41,7 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 
 enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
 {
-    /* Two limits say which delete records are gone. Up to the log index floor.requested, all are gone. From there up
-     * to floor.index, some may remain. Above floor.index, none is gone.
-     *
-     * Step (1) searches the delete log by the channel's name. But a FORGET command may have removed that name from the
+    /* Step (1) searches the delete log by the channel's name. But a FORGET command may have removed that name from the
      * records up to forgotten.record_index. The search would miss them, so keep all user rows until they are gone. */
     *ret = 0;
     if (rows.row->forgotten.record_index > state->floor.requested)
@@ -81,8 +75,6 @@ static enum err read_user_rows(struct msg *msg, uint32_t slot, const struct comm
     for (uint32_t i = 0; i < command->users_count; i++) {
         struct bytes name = command->users[i];
 
-        /* Skip a name that is listed twice. Also skip a user whose name is part of the channel's id, as "ann" is of
-         * "dm-ann-bob". Her row must stay, so that a job that erases her can still find that channel. */
         if (map_find(by_name, name) != NULL || sender_is_in_id(command->channel, name))
             continue;
 
@@ -207,8 +199,6 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
         if (!sender->exists || sender->may_have_new_message)
             continue;
 
-        /* The first command that names a row marks it as idle. A later command removes the row, once the channel's
-         * deletes from before the mark are purged and can no longer be undone. That is true up to removable_index. */
         if (!sender->row.is_idle) {
             mark_row_idle(msg, slot, entry, sender);
         } else if (sender->row.idle_index <= plan.removable_index) {
@@ -224,9 +214,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);
 
     /* The keys of the removed rows contain user names, and stay in RocksDB's files until a purge, so request one.
-     *
-     * Also store the log index of this removal. A delta cannot tell a replica which user rows are gone, so a replica
-     * that is behind this index must get all user rows anew. */
+     * A delta needs the log index of this removal. */
     if (has_removed) {
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED, marker);
         slot_put_index(msg, slot, STORE_SLOT_SENDERS_DROPPED, &slot->state.senders_dropped_index, entry->index);

@@ -19,8 +19,7 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid);
  * `state` must belong to the same snapshot as `rows`. */
 MUST_USE enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret);
 
-/* Applies DROP_SENDERS. The command lists users of whom the leader has found no message in one channel. Their user rows
- * are marked as idle, or removed if they have been idle for long enough. */
+/* Applies DROP_SENDERS. */
 MUST_USE enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that drop_senders_apply would read. */
 MUST_USE enum err drop_senders_check(struct msg *reader, struct slot *slot, const struct command_drop_senders *command,

@@ -7,7 +7,6 @@
 #include "msg/apply/jobs.h"
 #include "msg/apply/proof.h"
 
-/* Writes or reads a floor, depending on the codec. */
 static void floor_fields(struct codec *codec, struct floor *floor)
 {
     CODEC_NUMBERS(codec, &floor->index, &floor->requested, &floor->kept_count);
@@ -30,7 +29,6 @@ void floor_encode(struct floor floor, struct buf *out)
         floor_fields(&codec, &floor);
 }
 
-/* Writes the slot's new floor, and replaces the old one in the digest. */
 static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
 {
     /* A floor that goes back would promise delete records that are gone. */
@@ -141,10 +139,6 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     if (err != OK)
         return err;
 
-    /* There are two floors, because the records of requested deletes are kept longer. So there are two ranges (parts)
-     * to clean. For example:
-     * - floor.requested rises from 10 to 20. Only requested deletes are left in 11 to 20 (FLOOR_PART_KEPT). All go now.
-     * - floor.index rises from 50 to 60. In 51 to 60, the requested deletes stay, and all other records go. */
     struct hash128 removed_hash = {0};
     struct map *changed_jobs = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
@@ -162,9 +156,6 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
             removed_hash = hash128_add(removed_hash, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
 
-            /* The progress of a running job is counted from its delete records. If this record belongs to such a job,
-             * add the record's counts to a copy of the job's row in changed_jobs. Otherwise the job's progress would go
-             * backwards when the record is removed. */
             if (delete_is_requested(&record->origin))
                 jobs_count_record(msg, &running, record, changed_jobs);
             if (part == FLOOR_PART_KEPT) /* an earlier floor has kept this record */
@@ -174,11 +165,7 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
         err = store_iter_done(iter);
     }
 
-    /* Remove the old proofs and the expired jobs, and write the rows in changed_jobs. The jobs in expired.renewed get a
-     * later expiry instead of being removed. A legal hold kept them from finishing, and their rows are the reminder to
-     * repeat them.
-     *
-     * The jobs are written after the last step that can fail, because writing a job changes the slot's digest, and
+    /* The jobs are written after the last step that can fail, because writing a job changes the slot's digest, and
      * entry_discard below would not undo that change. */
     struct hash128 proofs_hash = {0};
     if (err == OK)
@@ -206,7 +193,6 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 
 enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    /* There is work to do only if the command raises at least one of the two floors. */
     struct floor old = slot->state.floor;
     struct floor floor = floor_raised(old, &entry->command->raise_floor, entry->index);
     uint64_t removed_count = 0;

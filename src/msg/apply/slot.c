@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Loads and stores the state that belongs to a whole slot, and not to one channel. It consists of these values:
+/* Loads and stores the replicated slot values:
  *
  *   FLOOR        up to which log index delete records were removed (struct floor). Absent: 0.
  *   GENERATIONS  the live dedup generations. Absent: only generation 0, which exists before the first
@@ -61,7 +61,6 @@ void slot_mark_changed_in_batch(struct msg *msg, struct slot *slot)
     msg->touched_slots[msg->touched_count++] = slot->id;
 }
 
-/* Writes or reads the value GENERATIONS. */
 static void generations_fields(struct codec *codec, struct slot_state *state)
 {
     codec_count(codec, &state->generations_count, MSG_GENERATIONS_MAX);
@@ -70,9 +69,9 @@ static void generations_fields(struct codec *codec, struct slot_state *state)
         CODEC_NUMBERS(codec, &state->generations[i].id, &state->generations[i].started_ms);
 }
 
-/* Encodes or decodes the value STATE, depending on the codec: the numbers of channels and delete records, and then the
- * row count and digest of each generation. Before decoding, state->generations_count must be set from the value
- * GENERATIONS. Decoding fails if STATE has a different number of generations. */
+/* Writes or reads STATE: the numbers of channels and delete records, and then the row count and digest of each
+ * generation. Before decoding, state->generations_count must be set from the value GENERATIONS. Decoding fails if STATE
+ * has a different number of generations. */
 static void counts_fields(struct codec *codec, struct slot_state *state)
 {
     uint32_t count = state->generations_count;
@@ -151,13 +150,12 @@ void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key,
     *cached = index;
 }
 
-/* Describes in `why` that the value `name` cannot be decoded. Returns ERR_CORRUPT. */
 static enum err bad_value(uint32_t slot, const char *name, struct why *why)
 {
     return why_set(why, ERR_CORRUPT, "slot %u has a damaged '%s' value", slot, name);
 }
 
-/* Reads a value of a slot. *ret points into the buffer `value`, and is empty if the value is absent. */
+/* Reads a slot value. *ret points into the buffer `value`, and is empty if the value is absent. */
 static enum err read_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                            enum store_slot_key key, struct store_value *value, struct bytes *ret, struct why *why)
 {
@@ -169,8 +167,7 @@ static enum err read_value(struct store *store, const struct store_snapshot *sna
     return err == OK ? OK : why_set(why, err, "cannot read value %d of slot %u", (int)key, slot);
 }
 
-/* Reads a le64 value of a slot. *ret is 0 if the value is absent. `name` is for the error message, and `value` is a
- * buffer for the read. */
+/* Reads a slot value that is one le64. *ret is 0 if the value is absent. */
 static enum err read_number(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                             enum store_slot_key key, const char *name, struct store_value *value, uint64_t *ret,
                             struct why *why)
@@ -317,7 +314,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     }
 
     msg->slots[id] = slot;
-    recent_reset(msg->recent, id, applied.index); /* keep the slot's latest changes in memory from here on */
+    recent_reset(msg->recent, id, applied.index);
     *ret = slot;
     return OK;
 }
@@ -326,9 +323,9 @@ void slot_uncache(struct msg *msg, uint32_t id)
 {
     assert(msg->slots[id] == NULL || !msg->slots[id]->is_touched);
     heads_uncache_slot(msg, id);
-    recent_reset(msg->recent, id, /* applied_index */ 0); /* empties the list of the slot's latest changes */
+    recent_reset(msg->recent, id, /* applied_index */ 0);
     users_clear_caches(msg);
-    absent_clear(msg); /* the cache of rows that are known not to exist */
+    absent_clear(msg);
     slot_free(msg, msg->slots[id]);
     msg->slots[id] = NULL;
 }

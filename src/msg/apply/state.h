@@ -2,7 +2,7 @@
 /* Private header of src/msg: the in-memory state of the state machine, and the functions that the files in apply/
  * share. The state consists of the open batch, the loaded slots, and the cache of channel heads (struct head). A
  * function named *_check runs on a `reader` (needed.c).
- * Thread: the apply thread owns the mutable part of struct msg. Other threads can copy heads (head_copy). */
+ * Thread: the disk thread owns the mutable part of struct msg. Other threads can copy heads (head_copy). */
 #ifndef MSG_APPLY_STATE_H
 #define MSG_APPLY_STATE_H
 
@@ -36,15 +36,14 @@ struct generation {
     struct hash128 digest; /* the sum of their hashes */
 };
 
-/* The slot value STORE_SLOT_FLOOR: which records the delete log still has. Readers and deltas need all records, so they
- * use `index`. */
+/* The two floors of the delete log (STORE_SLOT_FLOOR). Readers and deltas need all records, so they use `index`. */
 struct floor {
     uint64_t index;      /* above this log index, the delete log is complete */
     uint64_t requested;  /* above this log index, it has the records of all requested deletes. At most `index` */
     uint64_t kept_count; /* number of records with a log index in (requested, index] */
 };
 
-/* The stored values of a slot, decoded. slot.c describes them. */
+/* The slot values, decoded. slot.c describes them. */
 struct slot_state {
     struct floor floor;
     uint64_t erase_index;           /* deletes up to this log index are to be purged now */
@@ -63,7 +62,7 @@ struct slot_state {
 
 struct dedup_ids; /* dedup_ids.c */
 
-/* A slot that the apply thread has loaded. */
+/* A slot that the disk thread has loaded. */
 struct slot {
     uint32_t id;
     struct row_applied applied; /* as of the last entry applied, the open batch included */
@@ -115,12 +114,12 @@ struct msg {
     struct blocks *blocks; /* owned; in needed.c borrowed */
 
     struct map *heads; /* owned; slot + channel -> struct head */
-    /* The apply thread holds this lock to change `heads`, and other threads hold it to read. No thread holds it
-     * during a read of the store. */
+    /* The disk thread holds this lock to change `heads`, and other threads hold it to read. No thread holds it during a
+     * read of the store. */
     pthread_mutex_t heads_lock;
     atomic_uint_fast64_t heads_epoch; /* rises when the rows of a slot are replaced, so that log indexes can repeat */
 
-    /* Only for the apply thread: */
+    /* Only for the disk thread: */
     struct slot **slots;     /* owned; NULL: not loaded yet */
     uint32_t *touched_slots; /* owned; slots with entries in the open batch */
     uint32_t touched_count;
@@ -187,7 +186,8 @@ void entry_discard(struct msg *msg);
 void work_count_entry(struct msg *msg, uint8_t kind, uint64_t rows_read);
 
 /* Whether the current append is refused, and so must read no more messages. A small append can name a large message
- * thousands of times. A true retry carries each payload itself, and stays below the limit unless edits made them grow. */
+ * thousands of times. A true retry carries each payload itself, and stays below the limit unless edits made them
+ * grow. */
 static inline bool has_compared_too_much(const struct msg *msg)
 {
     return msg->compared_bytes > WORK_PAYLOAD_BYTES;
@@ -212,7 +212,7 @@ void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key,
 /* Returns the hash that a slot value adds to the digest. It does not check whether the value counts: do not call it for
  * an absent value, or for STATE. */
 struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
-/* Reads the stored values of a slot. snapshot NULL: the newest ones. */
+/* Reads the slot values. snapshot NULL: the newest ones. */
 MUST_USE enum err slot_read_state(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   struct slot_state *ret, struct why *why);
 /* Decodes the value of STORE_SLOT_GENERATIONS. An empty value means that only generation 0 exists. Does not set `rows`
@@ -306,7 +306,7 @@ void dedup_find_in_batch(const struct msg *msg, const struct message_body *messa
 void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
                const struct row_dedup *row);
 void dedup_clear_fresh(struct msg *msg); /* empties msg->fresh; call it when the open batch is written */
-/* Applies DEDUP_GENERATION: drops the generations that have expired, and starts a new one. */
+/* Applies DEDUP_GENERATION. */
 MUST_USE enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct entry *entry,
                                          struct why *why);
 
@@ -374,11 +374,9 @@ MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const stru
  * imported messages in the store, and may be NULL if the append has none. */
 bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot, struct command_append *append,
                        struct arena *arena);
-/* Applies DELETE: removes ranges of messages from one channel, and records that in the delete log. A refused delete has
- * its error in entry->result, and does not make this function fail. */
+/* Applies DELETE. A refused delete has its error in entry->result, and does not make this function fail. */
 MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* A dry run of delete_apply: makes the same reads, and throws their results away. Callers use it to find damaged rows
- * before a delete is logged, and to load the rows into memory before it is applied. */
+/* Reads the rows that delete_apply would read. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 /* Advances a channel's last seq to `end` with a hole. With is_skipped, its seqs count as never used, not as deleted.
  *
@@ -388,8 +386,7 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
                      struct row_deleted *tail);
 /* Adds a record to the delete log. */
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record);
-/* Applies EDIT: replaces the payload of one message. A refused edit has its error in entry->result, and does not make
- * this function fail. */
+/* Applies EDIT. A refused edit has its error in entry->result, and does not make this function fail. */
 MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that edit_apply would read. It does not check whether the sender of the message is blocked, but sets
  * *ret_sender so that the caller can. *ret_sender is empty if the edit would change nothing anyway. It is valid until
@@ -430,12 +427,11 @@ struct forgotten;
  * is 0 if there was no such channel. Thread: any */
 MUST_USE enum err forget_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               struct channel channel, struct forgotten *ret, struct why *why);
-/* Applies FORGET, which removes an empty channel and takes its name out of all rows. A channel with many rows needs
- * several commands. Does nothing if the channel is gone, has messages, or has changed since the leader built the
+/* Applies FORGET. Does nothing if the channel is gone, has messages, or has changed since the leader built the
  * command. */
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Makes a dry run of a FORGET command, to find damaged rows before the command enters the log. The store does not
- * change. `slot` is a temporary struct with its id set. This function loads its state and rules. */
+/* Reads the rows that forget_apply would read. `slot` is a temporary struct with its id set. This function loads its
+ * state and rules. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 /* settings.c */
 /* Applies MEMBERS. */
@@ -484,8 +480,7 @@ MUST_USE enum err hold_refuse(struct msg *msg, struct slot *slot, const struct e
 /* Applies PROOF. */
 void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 
-/* Applies CONSUMER: reads the list of all consumers, changes the one that the command names, and writes the list
- * back. */
+/* Applies CONSUMER. */
 MUST_USE enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 
 #endif

@@ -54,7 +54,6 @@ struct user_filter *user_filter_new(const struct store *store, uint64_t bytes)
     uint64_t sets_count = MAX(bytes / sizeof(*filter->sets), (uint64_t)1);
     filter = alloc_zero(sizeof(*filter) + sets_count * sizeof(*filter->sets));
     filter->sets_count = sets_count;
-    /* The random nonce of this start of the node serves as the secret key. */
     memcpy(&filter->key, store_identity(store)->starts[0], sizeof(filter->key));
     return filter;
 }
@@ -76,16 +75,11 @@ static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct cha
         memcpy(key + len, from_uid.data, from_uid.len);
     len += from_uid.len;
 
-    /* If there is a user_filter, it provides the seed:
-     * - filter->key is a secret number, so that clients cannot choose names whose hashes collide.
-     * - filter->epoch is a counter that users_clear_caches increments. All pairs then get new hashes, so the hashes in
-     *   the filter no longer match, as if the filter had been emptied. */
     const struct user_filter *filter = msg->user_filter;
     uint64_t seed = filter == NULL ? 0 : filter->key + atomic_load(&filter->epoch);
     return hash128_of(bytes_of(key, len), seed);
 }
 
-/* Returns the set of the filter in which a hash belongs. */
 static atomic_uint_fast64_t *set_of(const struct msg *msg, struct hash128 hash)
 {
     return msg->user_filter->sets[hash.high % msg->user_filter->sets_count];
@@ -115,7 +109,6 @@ static void filter_add(struct msg *msg, struct hash128 hash)
     atomic_store(&set[0], hash.low);
 }
 
-/* Frees the cell that has this hash, if there is one. */
 static void filter_remove(struct msg *msg, struct hash128 hash)
 {
     if (msg->user_filter == NULL)
@@ -261,7 +254,6 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     if (err != OK)
         return err;
 
-    /* Read the row, unless the cache of absent rows (ahead.c) already knows that there is none. */
     struct row_user_channel row = {0};
     if (absent_has(msg, hash))
         err = ERR_NOT_FOUND;
@@ -282,12 +274,11 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
 void user_update_row(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
                      uint64_t index)
 {
-    /* A message without a sender needs no row. Consecutive messages of one user in one channel need only one update. */
     if (from_uid.len == 0 || was_just_handled(msg, head, from_uid))
         return;
     set_just_handled(msg, head, from_uid);
 
-    uint64_t job_begin_index = running_job_index(msg, slot, from_uid); /* 0: no running job selects the user */
+    uint64_t job_begin_index = running_job_index(msg, slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
     if (known == NULL) {
@@ -312,7 +303,6 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
     else
         known->row = (struct row_user_channel){.first_seq = seq};
 
-    /* The row exists from now on, so it leaves the cache of absent rows (ahead.c). */
     absent_remove(msg, hash);
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;
@@ -323,7 +313,7 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         known->row.log_index = index;
     if (known->row.is_idle) {
         known->row.is_idle = false;
-        known->row.idle_index = index; /* when is_idle last changed */
+        known->row.idle_index = index;
     }
 
     slot_digest_add(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
@@ -349,7 +339,6 @@ void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete
     if (row->selection.from_uid.len == 0)
         return;
 
-    /* from_uid has the names of all users of the job. intern_add returns the shared copy of that list. */
     struct interned *users = intern_add(&msg->job_users, row->selection.from_uid);
 
     /* The slots share the list, so only the first of them counts its names. */

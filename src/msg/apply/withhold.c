@@ -15,7 +15,6 @@
 
 #include "msg/apply/state.h"
 
-/* The state of withhold_payloads. */
 struct withholding {
     struct msg *reader; /* NULL: no rows are read */
     struct blocks *blocks;
@@ -87,13 +86,13 @@ static void withhold_part(struct withholding *state, struct command_part *part)
     bool has_head = false;
 
     /* A part that arrives with originals is an import. Whether it skips a message depends on what the channel already
-     * has, so read the channel's head, and seq_base, the seq after which the channel begins if it is new. There is no
-     * reader if the append is no import, or if the slot's state could not be read. */
+     * has, so read the channel's head and its seq base. There is no reader if the append is no import, or if the slot's
+     * state could not be read. */
     if (state->reader != NULL && part->originals != NULL)
         has_head = append_look_up_channel(state->reader, &state->slot, part->channel, &head, &seq_base, NULL) == OK;
 
     for (uint32_t m = 0; m < part->messages_count; m++) {
-        const struct command_original *original = original_of(part, m); /* all zero if this is no import */
+        const struct command_original *original = original_of(part, m);
         struct original_found found = {0};
         bool is_hole = original->end_seq != 0;
         bool is_skipped = false;
@@ -104,8 +103,7 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
             continue;
 
-        /* The part's arrays are read-only, so copy them the first time. A part that is no import gets zeroed originals
-         * here, only to carry is_withheld. */
+        /* A part that is no import gets zeroed originals here, only to carry is_withheld. */
         if (messages == NULL)
             make_part_writable(state->arena, part, &messages, &originals);
 

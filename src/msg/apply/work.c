@@ -3,7 +3,7 @@
 #include "msg/apply/senders.h"
 
 enum { KIB = 1 << 10, MIB = 1 << 20 };
-enum { SLOT_ROWS = 16 }; /* an allowance for purge markers and other values of the slot */
+enum { SLOT_ROWS = 16 }; /* an allowance for purge markers and other slot values */
 
 struct msg_work msg_work_bound(uint8_t kind)
 {

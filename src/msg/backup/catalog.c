@@ -87,7 +87,6 @@ uint64_t listed_last_edit_index(const struct listed_channel *channel, uint64_t s
 
 /* ---- rows: each function adds a row to the catalog, or returns false if it contradicts earlier rows ---- */
 
-/* Adds a channel row to the catalog. Returns false if it is invalid, or cannot belong to this slot of the source. */
 static bool record_channel(struct msg_catalog *catalog, const struct store_row *row)
 {
     const struct backup_scope *scope = &catalog->scope;
@@ -122,7 +121,6 @@ static bool record_deleted_range(struct msg_catalog *catalog, const struct store
     ranges_add(&channel->deleted, range->start, range->end);
     channel->last_deleted = *range;
 
-    /* The hash of the range's messages is the difference of the running totals at its two edges. */
     assert_in_tests(channel->existing.count > range->end - range->start);
     channel->existing.count -= range->end - range->start + 1;
     channel->existing.hash =
@@ -130,9 +128,8 @@ static bool record_deleted_range(struct msg_catalog *catalog, const struct store
     return true;
 }
 
-/* Adds a row of the index of edited messages to its channel, and corrects the hash of the existing messages by the
- * difference that the edits made (`excess`). row->number is the seq. Returns false if that message does not exist, or
- * if the seqs do not ascend. */
+/* Adds a row of the index of edited messages to its channel, and corrects the hash of the existing messages by its
+ * excess. Returns false if that message does not exist, or if the seqs do not ascend. */
 static bool record_edit(struct msg_catalog *catalog, const struct store_row *row)
 {
     struct listed_channel *channel = catalog_find(catalog, row->channel);
@@ -158,14 +155,12 @@ static bool record_message(struct msg_catalog *catalog, struct backup_row *row)
     const struct store_row *decoded = &row->decoded;
     row->listed = catalog_find(catalog, decoded->channel);
 
-    /* The catalog must list the message's seq (decoded->number) as existing, and must name the same last edit as the
-     * message does. */
+    /* The catalog must list the message's seq as existing, and must name the same last edit as the message does. */
     if (row->listed == NULL || !listed_has_message(row->listed, decoded->number))
         return false;
     if (listed_last_edit_index(row->listed, decoded->number) != decoded->message.edit.log_index)
         return false;
 
-    /* A message id contains the log index at which the message was sent. The source ends at scope.index. */
     if (message_id_log_index(decoded->message.message_id) > catalog->scope.index)
         return false;
 
@@ -186,7 +181,7 @@ static bool record_row(struct msg_catalog *catalog, struct backup_row *row)
     if (row->decoded.family == STORE_DELETED)
         return record_deleted_range(catalog, &row->decoded);
     if (row->decoded.family == STORE_DELETE_LOG)
-        return row->decoded.number <= catalog->scope.index; /* the number of a delete record is its log index */
+        return row->decoded.number <= catalog->scope.index;
     return true;
 }
 

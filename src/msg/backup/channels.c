@@ -90,7 +90,7 @@ static void rewrite_message(struct msg_merge *merge, struct listed_channel *chan
     row.edit.excess = (struct totals){0};
 
     store_put_message(merge->batch, slot, channel->name, seq, &row);
-    if (row.edit.log_index != 0) /* an edited message also has a row in the index of edits */
+    if (row.edit.log_index != 0)
         store_put_edit(merge->batch, slot, channel->name, seq, &row.edit);
     channel->row.edited_count += row.edit.log_index != 0;
 }
@@ -163,7 +163,6 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
         if (is_edited)
             continue;
 
-        /* The slot's state has the count and the hash of each generation's rows. */
         struct generation *generation = merge_find_generation(merge, generation_id);
         struct hash128 hash = row_dedup_hash(slot, generation_id, channel->name, id, row);
         assert_in_tests(generation != NULL); /* put_row writes only rows of known generations */
@@ -183,8 +182,7 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
 /* Returns the encoded list of the channel's skipped seqs, for row_channel.skipped. The list has the seqs that were
  * skipped before, the seqs of the lost messages, and `margin`. The caller frees the data of the result.
  *
- * `margin` is a range right after the channel's last known seq. The old cluster may have used these seqs after the
- * backup was made, so new messages must not get them. */
+ * `margin` is the range that put_channel skips after the last known seq. */
 static struct bytes encode_skipped(const struct listed_channel *channel, struct range margin)
 {
     const struct ranges *lost = &channel->merged->missing;
@@ -294,7 +292,6 @@ enum err channels_finish(struct msg_merge *merge, struct why *why)
         has_lost |= channel->merged->missing.count > 0;
     }
 
-    /* A client may send a lost message again. Remove the rows by which that send would be taken for a duplicate. */
     if (err == OK && has_lost)
         err = remove_dedup_rows_of_lost(merge, snapshot, why);
     store_snapshot_free(merge->options.store, snapshot);

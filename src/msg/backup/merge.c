@@ -96,13 +96,12 @@ static void put_row(struct msg_merge *merge, const struct backup_row *row)
 
     merge_add_hash(merge, hash);
     if (decoded->family == STORE_DELETE_LOG) {
-        store_put_delete_record(merge->batch, decoded->slot, &decoded->record); /* also writes its index rows */
+        store_put_delete_record(merge->batch, decoded->slot, &decoded->record);
         merge->state.delete_records++;
         /* Count the records that are kept below the floor. */
         merge->state.floor.kept_count += decoded->number <= merge->state.floor.index;
     } else if (decoded->family == STORE_USERS && decoded->kind == STORE_USERS_JOB) {
-        store_put_delete_job(merge->batch, decoded->slot, /* old */ NULL,
-                             &decoded->delete_job); /* and its index rows */
+        store_put_delete_job(merge->batch, decoded->slot, /* old */ NULL, &decoded->delete_job);
     } else {
         store_batch_put_raw(merge->batch, decoded->family, row->raw.key, row->raw.value);
     }
@@ -230,8 +229,8 @@ static enum err restore_slot_value(struct msg_merge *merge, const struct backup_
     }
 }
 
-/* Copies a row of the decider's catalog, except the proofs of what the old cluster's nodes have applied and purged.
- * Channel rows are written at the end, by channels.c. */
+/* Copies a row of the decider's catalog, except the proofs, which are about the old cluster's nodes. Channel rows are
+ * written at the end, by channels.c. */
 static enum err copy_decider_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     assert(!merge->decider->is_complete); /* what exists does not change once messages are written */
@@ -266,7 +265,7 @@ static enum err copy_dedup_row_if_needed(struct msg_merge *merge, const struct b
         err = store_get_dedup(merge->options.store, /* snapshot */ NULL, decoded->slot, decoded->number,
                               decoded->channel, decoded->dedup_id, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_check_read(merge, err, why); /* OK if the row is there */
+        return merge_check_read(merge, err, why);
 
     put_row(merge, row);
     merge->has_supplied_dedup_rows = true;
@@ -296,7 +295,7 @@ static enum err copy_delete_record_if_needed(struct msg_merge *merge, const stru
     enum err err = store_get_delete_record(merge->options.store, /* snapshot */ NULL, decoded->slot, log_index,
                                            &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_check_read(merge, err, why); /* OK if the row is there */
+        return merge_check_read(merge, err, why);
 
     /* A newer source may have a note that has replaced this one. */
     if (record_is_idle_trim(&decoded->record)) {
@@ -314,8 +313,7 @@ static enum err copy_delete_record_if_needed(struct msg_merge *merge, const stru
     return OK;
 }
 
-/* A differential backup normally leaves out the jobs that had ended before its full backup was made. Given a job from
- * an older source, this function copies the job if it was left out in this way and has not expired. */
+/* Copies a job from an older source, if a differential backup has left it out and it has not expired. */
 static enum err copy_job_if_needed(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct row_delete_job *job = &row->decoded.delete_job;
@@ -336,7 +334,7 @@ static enum err copy_job_if_needed(struct msg_merge *merge, const struct backup_
     enum err err = store_get_delete_job(merge->options.store, /* snapshot */ NULL, row->decoded.slot, job->log_index,
                                         &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_check_read(merge, err, why); /* OK if the row is there */
+        return merge_check_read(merge, err, why);
 
     /* A job that blocks a user may be out of date if its source is older than the floor. Suppose that the source was
      * made at log index 100, and the floor is 150. The newer sources may lack the job because it has not changed. Or
@@ -456,7 +454,6 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_count
 
 bool msg_merge_needs_source(const struct msg_merge *merge)
 {
-    /* complete_after > 0: old rows that a differential backup has left out are still missing. */
     if (merge->decider == NULL || merge->complete_after > 0)
         return true;
 
@@ -498,15 +495,14 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     assert(merge->decider == NULL || applied.index > merge->decider->scope.index);
     uint32_t slot = merge->options.slot;
 
-    /* The old cluster may have used more seqs than the sources know. So raise the seq base, after which new channels
-     * begin, by the margin. */
+    /* The old cluster may have used more seqs than the sources know, so raise the seq base. */
     if (merge->state.seq_base > SEQ_BASE_MAX - merge->options.seq_margin)
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
 
     merge->state.seq_base += merge->options.seq_margin;
 
     /* Delete records and jobs may be missing up to the log index complete_after, as when a differential backup is
-     * restored without its full backup. Report that; 0 means that none are missing. */
+     * restored without its full backup. */
     merge->result.lacks_old_records |= merge->complete_after > 0;
 
     enum err err = merge->undo == NULL ? OK : undo_end(merge, why);
@@ -515,7 +511,7 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     if (err != OK)
         return err;
 
-    /* Write the slot's own values. An empty floor is not stored. */
+    /* Write the slot values. An empty floor is not stored. */
     struct buf value = BUF_INIT;
     buf_put_le64(&value, merge->state.seq_base);
     put_slot_value_and_clear(merge, STORE_SLOT_SEQ_BASE, &value);

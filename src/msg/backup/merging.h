@@ -63,7 +63,7 @@ struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel 
 MUST_USE enum err channels_finish(struct msg_merge *merge, struct why *why);
 
 /* ---- undo.c ---------------------------------------------------------------------------------------- */
-/* Creates the state of an undo in one slot. wanted: the deletes and jobs that the operator takes back; borrowed. */
+/* Creates the state of an undo in one slot. Borrows `wanted`. */
 struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot);
 void undo_free(struct undo *undo); /* NULL is allowed */
 /* Decides whether the undo brings back a message that the current source has, but the decider does not. Sets *ret to

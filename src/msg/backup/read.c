@@ -2,9 +2,9 @@
 /* Reads the rows of a slot for a backup, one kind of rows (a section) after the other. The RocksDB snapshot (struct
  * msg_install_sender) and the filling of chunks are shared with installs.
  *
- * A channel's row has the number and time of its last message, but is not rewritten for each new message. So the
- * backup gets a copy of the row with the current values. All other rows are sent as they are stored. The hashes of
- * the rows of a full backup must add up to the slot's digest.
+ * A channel's row has the seq and time of its last message, but is not rewritten for each new message. So the backup
+ * gets a copy of the row with the current values. All other rows are sent as they are stored. The hashes of the rows of
+ * a full backup must add up to the slot's digest.
  *
  * A differential backup has what has changed after the log index `since`; in a full backup, `since` is 0. It has all
  * channels, deleted ranges, edits and users, so it never depends on an older backup to know which messages and names
@@ -112,22 +112,17 @@ bool backup_has_job(uint64_t since, const struct row_delete_job *job)
     return is_open || job->changed_index > since;
 }
 
-/* A callback for store_visit_jobs: adds the log index of a job to the set `jobs`, and asks for the next job. */
 static bool collect_job_index(void *jobs, const struct job_entry *entry)
 {
     ranges_add(jobs, entry->log_index, entry->log_index);
     return true;
 }
 
-/* Fills backup->job_indexes with the log indexes of the jobs that a differential backup includes: those that have
- * changed after `since`, and the unfinished ones (running, held, or not yet begun in all slots). */
+/* Fills backup->job_indexes with the log indexes of the jobs that a differential backup includes (backup_has_job). */
 static enum err select_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_install_sender *sender = backup->sender;
 
-    /* A restore assumes that a missing job is unchanged, and takes it from an older backup. But the slot removes old
-     * jobs, up to the floor. If the floor is above `since`, a missing job may instead have changed and then been
-     * removed. The backup then includes all jobs, so that the restore needs no older ones. */
     uint64_t since = backup_leaves_out_jobs(backup->since, sender->state.floor) ? backup->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
                                       jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
@@ -145,8 +140,7 @@ static void note_maybe_forgotten(struct msg_backup *backup, uint64_t channel_num
 }
 
 /* For a differential backup: adds the numbers of the channels that were forgotten after `since` to
- * backup->maybe_forgotten. Their old delete records have been rewritten without the name, so the backup must include
- * them again (includes_record). */
+ * backup->maybe_forgotten. includes_record needs them. */
 static enum err collect_forgotten_channels(struct msg_backup *backup, struct why *why)
 {
     struct msg_install_sender *sender = backup->sender;
@@ -174,8 +168,7 @@ static bool includes_record(const struct msg_backup *backup, const struct row_de
            (record->channel.id.len == 0 && map_find_u64(backup->maybe_forgotten, record->trace.number) != NULL);
 }
 
-/* Adds the next delete jobs to the chunk of a differential backup, until the chunk is full. A job is identified by its
- * log index. select_jobs has stored the indexes of the jobs to send in backup->job_indexes, as sorted ranges. */
+/* Adds the next delete jobs to the chunk of a differential backup, until the chunk is full. */
 static enum err add_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_install_sender *sender = backup->sender;
@@ -201,8 +194,9 @@ static enum err add_jobs(struct msg_backup *backup, struct why *why)
     return OK;
 }
 
-/* Moves the cursor to the first row of the index of users. In the family STORE_USERS, the proofs of purges and the
- * jobs come before that index, so the cursor gets the highest key that a job can have. */
+/* Moves the cursor to the first row of the index of users, for a differential backup, which has sent its jobs in
+ * SECTION_JOBS. In the family STORE_USERS, the proofs of purges and the jobs come before that index, so the cursor gets
+ * the highest key that a job can have. */
 static void skip_to_user_rows(struct msg_backup *backup)
 {
     const struct store_row last_job = {STORE_USERS, backup->sender->slot, .number = UINT64_MAX, .kind = STORE_USERS_JOB,
@@ -309,9 +303,8 @@ static struct changed_channel *find_changed(const struct msg_backup *backup, str
 }
 
 /* For a differential backup: appends a channel to backup->changed_channels if a later section needs the channel. The
- * section of messages needs the channels with messages newer than `since`. The section of dedup rows needs the
- * channels with deletes or edits, however old. It always includes the dedup rows of deleted and edited messages, so
- * that a retried send cannot bring back the removed text after a restore.
+ * section of messages needs the channels with messages newer than `since`. The section of dedup rows needs the channels
+ * with deletes or edits, however old.
  *
  * rows.row is the channel's row, with its current last_seq. last_index is the log index at which the row or the
  * channel's last message was written, whichever is later. */
@@ -334,8 +327,7 @@ static enum err list_channel_if_changed(struct msg_backup *backup, struct channe
         return OK;
 
     /* Forgetting a channel can take several commands. So this channel may still exist while some of its old delete
-     * records have already lost its name. An older backup has these records with the name. Note the channel, so that
-     * includes_record puts the nameless versions into this backup. */
+     * records have already lost its name. */
     if (rows.row->deleted_count > 0)
         note_maybe_forgotten(backup, rows.row->number);
 
@@ -405,12 +397,9 @@ static enum err find_last_message_after_row(struct msg_backup *backup, struct ch
 {
     struct store_row last;
 
-    /* Most channels are short, and walking through their messages is faster than a search. If the walk gives up, search
-     * after all. */
     if (!walk_to_last_message(backup, rows))
         return rows_find_newest(rows, &backup->sender->value, ret);
 
-    /* The walk has left the last message in last_key and last_value. The key is empty if it has met no message. */
     if (backup->last_key.len == 0)
         return ERR_NOT_FOUND;
 
@@ -664,8 +653,6 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
         writer->at.number = 0;
         writer->at.key_len = 0;
 
-        /* SECTION_USERS reads a part of the store that has the rows of jobs before the rows of users. A differential
-         * backup has already sent the jobs that it needs, in SECTION_JOBS, so it begins at the users. */
         if (backup->section == SECTION_USERS && backup->since != 0)
             skip_to_user_rows(backup);
     }

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Helpers that reading, checking and restoring backups share: decoding and counting rows, and sets of seqs.
- *
- * A `struct ranges` is a set of numbers, stored as ascending ranges that include both of their ends. */
+/* Helpers that reading, checking and restoring backups share: decoding and counting rows, and sets of seqs. */
 #include "msg/backup/rows.h"
 
 #include <string.h>

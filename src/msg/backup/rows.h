@@ -23,8 +23,8 @@ struct backup_row {
     struct hash128 hash;
 };
 
-/* Decodes row->raw into row->decoded, and checks that the row belongs to `slot`. If the row is a delete record, its
- * ranges of seqs are allocated in `memory`. Errors: as store_row_decode */
+/* Decodes row->raw into row->decoded, and checks that the row belongs to `slot`. `memory` is for the ranges of a delete
+ * record. Errors: as store_row_decode */
 MUST_USE enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *memory, struct why *why);
 /* Adds a row to the totals that the END frame of a backup has for each slot. */
 void backup_row_count(const struct chunk_row *raw, struct backup_counts *counts);

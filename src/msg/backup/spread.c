@@ -53,7 +53,7 @@ static void collect_job(struct spread *spread, const struct row_delete_job *row)
     bool is_new = job == NULL;
     if (is_new) {
         job = arena_alloc(&spread->arena, sizeof(*job));
-        *job = (struct spread_job){.blocks_everywhere = true}; /* until a row says otherwise */
+        *job = (struct spread_job){.blocks_everywhere = true};
         *spread->jobs_tail = job;
         spread->jobs_tail = &job->next;
         map_put(spread->by_id, row->job, job);
@@ -124,9 +124,8 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     assert(old == NULL || old->state == DELETE_JOB_RUNNING || row.state == old->state);
     assert_in_tests(old == NULL || old->blocks || !row.blocks);
 
-    /* A job's row records the log indexes of the commands that began the job (log_index) and last changed it
-     * (changed_index). A restore runs no commands, so it counts this change as if it were the next command in the log.
-     * log_index is the key of the row, so each new job needs an index of its own. */
+    /* A restore runs no commands, so it counts this change as if it were the next command in the log. log_index is the
+     * key of the row, so each new job needs an index of its own. */
     struct hash128 *digest = &spread->applied.digest;
     spread->applied.index++;
     row.changed_index = spread->applied.index;
@@ -136,8 +135,6 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     else
         *digest = hash128_sub(*digest, row_delete_job_hash(spread->slot, old));
 
-    /* The row of an ended job records when the job ended, and no longer names the users and channels whose messages
-     * were deleted. Only the name of a user who is still blocked stays. */
     if (row.state != DELETE_JOB_RUNNING) {
         if (row.ended_index == 0)
             row.ended_index = row.changed_index;
@@ -158,7 +155,7 @@ static void update_job(struct spread *spread, const struct spread_job *job, cons
     if (job->is_cancelled_anywhere && row.state == DELETE_JOB_RUNNING)
         row.state = DELETE_JOB_CANCELLED;
 
-    /* awaits_lift: the job is to be repeated when a legal hold is lifted. A cancelled job is not. */
+    /* A cancelled job is not repeated when a legal hold is lifted. */
     row.awaits_lift = old->awaits_lift && !job->is_cancelled_anywhere;
     if (row.blocks != old->blocks || row.state != old->state || row.awaits_lift != old->awaits_lift)
         put_job(spread, old, row);
@@ -261,8 +258,8 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
             begin_job(spread, job);
     }
 
-    /* Deleted messages stay in the store's files until a purge rewrites them. The cluster certifies that a job's
-     * messages are gone only after each slot has run a purge, so write the marker that asks for one. */
+    /* The cluster certifies that a job's messages are gone only after each slot has run a purge, so write the marker
+     * that asks for one. */
     if (spread->jobs != NULL)
         store_put_purge_marker(
             spread->batch, spread->slot, STORE_SLOT_REMAINS,
@@ -272,7 +269,6 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
     return store_write(spread->store, spread->batch, /* sync */ false, why);
 }
 
-/* Checks that a hold with this name can be added. */
 static enum err check_can_add_hold(const struct holds *holds, struct bytes name, struct why *why)
 {
     bool exists;
@@ -350,7 +346,7 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
     if (err == OK && hold.len > 0)
         err = add_hold(&spread, hold, why);
 
-    /* Second pass: write it to each slot. spread.slot, the current slot, starts at 0. */
+    /* Second pass: write it to each slot. */
     for (; err == OK && spread.slot < slot_count; spread.slot++) {
         err = update_slot(&spread, known_ms[spread.slot], &scratch, why);
         arena_clear(&scratch);

@@ -23,7 +23,7 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
     struct undo *undo = alloc(sizeof(*undo));
     *undo = (struct undo){.wanted = wanted,
                           .named_jobs = map_new(),
-                          .first_undone_index = UINT64_MAX, /* no undone record is known yet */
+                          .first_undone_index = UINT64_MAX,
                           .channels_tail = &undo->channels,
                           .by_number = map_new(),
                           .by_sender = map_new(),
@@ -35,7 +35,7 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
         if (wanted->deletes[i].slot == slot)
             ranges_add(&undo->named_indexes, wanted->deletes[i].log_index, wanted->deletes[i].log_index);
 
-    /* Map each job id to its item in wanted->jobs. If the operator has named a job twice, the last item wins. */
+    /* If the operator has named a job twice, the last item wins. */
     for (size_t i = 0; i < wanted->jobs_count; i++)
         map_put(undo->named_jobs, wanted->jobs[i], (void *)&wanted->jobs[i]);
     return undo;
@@ -151,7 +151,6 @@ static enum err check_forgotten_name(struct msg_merge *merge, const struct undon
     enum err err = store_get_forgotten(merge->options.store, /* snapshot */ NULL, merge->options.slot,
                                        pseudonym_of(channel->name, merge->state.name_key, &id_memory), &row);
 
-    /* Later requests have asked to delete all messages up to sealed_seq, and all from before sealed_ms. */
     uint64_t seq = message->decoded.number;
     bool is_sealed = seq <= row.sealed_seq || message->decoded.message.timestamp_ms < row.sealed_ms;
 
@@ -314,9 +313,7 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
         return OK;
     }
 
-    /* The message also stays deleted if a job that is not undone selects it. When a job ends, the user id and channel
-     * id are removed from its row, so it can be uncertain whether the job has selected this message. In doubt, the
-     * message stays deleted. */
+    /* The message also stays deleted if a job that is not undone selects it, or may select it. */
     struct sender *sender = NULL;
     const struct row_delete_job *job = NULL;
     bool is_certain = false;
@@ -372,8 +369,7 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
     if (has_short_log)
         return OK;
 
-    /* Fill `later` of all channels with the delete records that came after this source. This happens once for each
-     * source: undo_end_source clears the flag. */
+    /* Read the later records once for each source: undo_end_source clears the flag. */
     if (!undo->has_later_records) {
         undo->has_later_records = true;
         enum err err = undo_read_later_records(merge, why);
@@ -402,15 +398,13 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
         undo->has_later_records = false;
     }
 
-    /* undo_survey searches the delete records restored so far for those that the operator wants to undo. Search after
-     * the first source, and again whenever a source has added older records. All records above the log index
-     * merge->complete_after are restored, so a change of that index means that there is more to search. */
+    /* Search after the first source, and again whenever a source has added older records. All records above the log
+     * index merge->complete_after are restored, so a change of that index means that there is more to search. */
     bool needs_survey = undo->survey_count == 0 || undo->complete_after_at_survey != merge->complete_after;
     enum err err = needs_survey ? undo_survey(merge, why) : OK;
 
-    /* A full backup has scope.since == 0, and shows the slot as it was at the log index scope.index. If such a source
-     * was read to its end, and is older than every delete to undo, still older sources cannot bring more messages
-     * back. */
+    /* If a full source was read to its end, and is older than every delete to undo, still older sources cannot bring
+     * more messages back. */
     bool has_all_from_start = is_whole && scope.since == 0;
     if (has_all_from_start && scope.index < undo->first_undone_index)
         undo->has_enough_sources = true;
@@ -478,8 +472,7 @@ enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
 
-    /* undo_survey searches the restored delete log for the records to undo, and undo_remove removes the records found.
-     * Normally the search has already run, after each source that added records. But it is skipped for a source that
+    /* Normally undo_survey has already run, after each source that added records. But it is skipped for a source that
      * leaves a gap: for example, a source that ends at log index 180 when the newer sources begin at 200. So if the log
      * is still incomplete (complete_after > 0), search once more. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;

@@ -11,7 +11,6 @@
  * deletes that no longer hold, and a job would run again. */
 #include "msg/backup/undoing.h"
 
-/* Returns where jobs_find_id is to read: the slot in the new store. What it finds is allocated in `arena`. */
 static struct job_lookup job_lookup_of(const struct msg_merge *merge, struct arena *arena)
 {
     return (struct job_lookup){merge->options.store, /* snapshot */ NULL, merge->options.slot, arena};
@@ -70,7 +69,6 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
         return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
                        (int)id.len, (const char *)id.data);
 
-    /* jobs_remove returns the hash of the removed row. If `found` is empty, this changes nothing. */
     merge_sub_hash(merge, jobs_remove(merge->batch, slot, &found));
     return OK;
 }
@@ -242,18 +240,14 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     struct undo *undo = merge->undo;
     assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows */
 
-    /* A restore reads its sources from newest to oldest, and repeats this search when a source has added older records.
-     * Record this search, and above which log index the delete log was complete at that time. undo_end_source
-     * uses both to decide whether to search again. */
     undo->survey_count++;
     undo->complete_after_at_survey = merge->complete_after;
     if (undo->named_indexes.count == 0 && undo->wanted->jobs_count == 0)
         return OK;
 
-    /* One request can have several records, and naming one of them undoes all. So the log is read twice. The first pass
-     * collects the named requests, each as the log index of its first record. The second pass finds all records of
-     * these requests and of the named jobs. */
-    struct split_requests split = {.first_of = map_new()}; /* the requests with several records */
+    /* The log is read twice. The first pass collects the named requests, each as the log index of its first record. The
+     * second pass finds all records of these requests and of the named jobs. */
+    struct split_requests split = {.first_of = map_new()};
     struct ranges requests = {0};
     arena_init(&split.arena);
 
@@ -277,8 +271,7 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
     struct undo *undo = merge->undo;
     uint32_t slot = merge->options.slot;
 
-    /* named_indexes has the indexes that the operator has given, and undone_indexes those of the records found. Report
-     * the lowest index without a record. */
+    /* Report the lowest index without a record. */
     struct ranges unknown = {0};
     ranges_add_all(&unknown, undo->named_indexes.items, undo->named_indexes.count);
     ranges_subtract(&unknown, &undo->undone_indexes);

@@ -52,8 +52,6 @@ static void claims_sort(struct claims *claims)
         qsort(claims->items, claims->count, sizeof(*claims->items), compare_claims);
 }
 
-/* For bsearch: returns 0 if the seq lies in the claim, a negative value if it is below, and a positive one if it is
- * above. */
 static int compare_seq_with_claim(const void *seq, const void *claim)
 {
     const struct range *seqs = &((const struct claim *)claim)->seqs;
@@ -97,9 +95,7 @@ static void add_demand(struct later_records *later, struct delete_demand demand,
         (struct later_demand){demand, {.log_index = record->log_index, .erases = record->origin.erases}};
 }
 
-/* Before the undo brings a message back from a backup, it must know what happened to the message after that backup.
- * `later` collects this for one channel. This function adds one record of the delete log that is newer than the backup.
- * is_undone says whether the undo takes this record's delete back. */
+/* Adds a delete record that is newer than the current source to `later`. */
 static void add_later_record(struct later_records *later, const struct row_delete_record *record, bool is_undone)
 {
     if (delete_is_edit(&record->origin)) {
@@ -107,8 +103,6 @@ static void add_later_record(struct later_records *later, const struct row_delet
         return;
     }
 
-    /* Several deletes can cover the same message. `removers` gets all deletes, to find the one that has removed the
-     * message. `not_undone` gets only the deletes that stay in force, each of which keeps the message deleted. */
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         const struct claim claim = {record->ranges[i], record->log_index, is_undone, record->origin.erases};
         claims_add(&later->removers, claim);
@@ -120,7 +114,7 @@ static void add_later_record(struct later_records *later, const struct row_delet
      * has then deleted 6 to 9. The limit would have deleted the older 1 to 5 too, so undoing the client's delete must
      * not bring them back. So treat the limit's record as a demand to delete everything up to 9.
      * The expiry of a message's own ttl is excluded, because it says nothing about older messages. */
-    struct delete_demand demand = record->origin.demand; /* last_seq is 0 if the record has no demand */
+    struct delete_demand demand = record->origin.demand;
     bool is_by_limit = delete_is_by_retention(&record->origin) &&
                        !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
     if (is_by_limit && record->ranges_count > 0)
@@ -218,8 +212,7 @@ static enum answer selects_channel(const struct row_delete_job *job, const struc
 {
     const struct selection *selection = &job->selection;
 
-    /* First the conditions that the job still has. token_prefix: the channels to which the job's access token was
-     * limited. */
+    /* First the conditions that the job still has. */
     if (!selection_has_channel(selection, channel->name) ||
         !bytes_has_prefix(channel->name.id, selection->token_prefix))
         return NO;
@@ -228,7 +221,6 @@ static enum answer selects_channel(const struct row_delete_job *job, const struc
     if ((selection->withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
         return YES;
 
-    /* A job for a single channel of another slot selects no channel in this one. */
     if (job->channels == JOB_CHANNELS_NONE)
         return NO;
 
@@ -259,8 +251,8 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
      * When a job ends, each user row that it selects is either removed, or listed in job->left_rows. So if the row is
      * older than the job, still exists, and is not listed, the job did not select this user.
      *
-     * lists_left_rows says that the list is complete. A missing row (NO_USER_ROW) is never older than the job. The
-     * sweep keeps a row while the user's deletes are in the delete log. */
+     * A missing row (NO_USER_ROW) is never older than the job. The sweep keeps a row while the user's deletes are in
+     * the delete log. */
     bool can_use_row = job->lists_left_rows && sender->user_row.log_index < job->log_index;
     if (can_use_row && !list_has(job->left_rows, user_row_id(&sender->user_row)))
         return NO;
@@ -291,9 +283,7 @@ static bool job_covers_message(const struct row_delete_job *job, const struct ro
     return !ended_before_removal && is_old_enough && message_id_log_index(message->message_id) < job->log_index;
 }
 
-/* Collects delete jobs that stay in force, and so may keep messages deleted. Reads the stored jobs that `range`
- * selects, such as all running jobs, and appends them to undo->other_jobs. Skips the jobs that the operator has asked
- * to undo (undo->named_jobs). */
+/* Appends the jobs in `range` to undo->other_jobs, except those that the operator has named. */
 static enum err append_other_jobs(struct msg_merge *merge, struct job_range range, struct why *why)
 {
     struct undo *undo = merge->undo;

@@ -89,8 +89,7 @@ struct undo {
     struct ranges named_indexes;   /* owned; the log indexes of the deletes in this slot */
     struct map *named_jobs;        /* owned; id -> one of its copies in wanted->jobs */
 
-    /* The results of undo_survey, which searches the delete log for the undone records. */
-    uint32_t survey_count;             /* how often it has run */
+    uint32_t survey_count;             /* how often undo_survey has run */
     uint64_t complete_after_at_survey; /* msg_merge.complete_after at the last time */
     struct ranges undone_indexes;      /* owned; the log indexes of all undone records that are written */
     uint64_t first_undone_index;       /* nothing is undone below this log index; UINT64_MAX: nothing in this slot is */

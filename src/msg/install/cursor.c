@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and validates the cursors of an install. A cursor has all that the sender needs to continue with the next
- * chunk. The receiver sends a cursor back, possibly after a restart, so cursors are checked like any other input. */
+ * chunk. The receiver sends a cursor back, possibly after a restart, so cursors are checked like any other input.
+ *
+ * The cursor is stored with the sink's progress. It has the number of a step and one count for each family, so a new
+ * step or family changes a stored format. */
 #include <string.h>
 
 #include "msg/install/installing.h"

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Helps the leader choose how to update a replica that is far behind: by sending all rows, or only the changes. This
- * file estimates the size of both transfers, with a few seeks per channel.
+/* Estimates the sizes of a full install and of a delta, so that the leader can choose between them.
  *
  * Payload bytes come from the running totals in the message rows. They are exact unless the messages since the base
  * were edited, or have more than DELETED_RANGES_MAX deleted ranges between them. The other bytes of a row are estimated
  * by a constant. */
 #include "msg/install/installing.h"
 
-/* The estimated sizes of rows, without payloads and channel ids. RANGE_BYTES is for each range of a delete record,
- * and VALUES_BYTES for all the small values of the slot together. */
+/* The estimated sizes of rows, without payloads and channel ids. RANGE_BYTES is for each range of a delete record, and
+ * VALUES_BYTES for all slot values together. */
 enum {
     MESSAGE_OVERHEAD_BYTES = 110,
     DEDUP_ROW_BYTES = 110,
@@ -17,8 +16,8 @@ enum {
     RECORD_BYTES = 120,
     RANGE_BYTES = 6,
     VALUES_BYTES = 200,
-    DELETED_RANGES_MAX = 1000, /* deleted ranges that are read per channel */
-    CHANNELS_PER_ITERATOR = 4096
+    DELETED_RANGES_MAX = 1000,   /* deleted ranges that are read per channel */
+    CHANNELS_PER_ITERATOR = 4096 /* so that no iterator stays open for long */
 };
 
 struct estimate {
@@ -28,7 +27,6 @@ struct estimate {
     struct view view; /* borrows the snapshot of the sender */
 };
 
-/* Adds `count` rows of `bytes_each` bytes to an estimate. */
 static void add_rows(uint64_t *bytes, uint64_t *rows, uint64_t count, uint64_t bytes_each)
 {
     *bytes += count * bytes_each;
@@ -83,8 +81,8 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
         return err;
 
     /* A full install sends the visible messages, the channel row and the deleted ranges. The number of ranges is not
-     * stored. Assume one for each delete (delete_version counts the deletes), but not more than there are deleted
-     * messages. Assume also that a range is as large as the channel row. */
+     * stored. Assume one for each delete, but not more than there are deleted messages. Assume also that a range is as
+     * large as the channel row. */
     uint64_t ranges_count = MIN(row->delete_version, row->deleted_count);
     add_rows(&result->full_bytes, &result->full_rows, /* visible messages */ view->last_seq - row->deleted_count,
              MESSAGE_OVERHEAD_BYTES + channel.id.len);
@@ -93,8 +91,7 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     if (!result->delta_possible)
         return OK;
 
-    /* A delta sends the messages that were stored after the base. They begin at first_new_seq, which is 0 if there are
-     * none. */
+    /* A delta sends the messages that were stored after the base. */
     uint64_t first_new_seq, unused_last_old_seq, count = 0, bytes = 0;
     err = sender_find_first_new(estimate->sender, view_rows(view), estimate->base, MSG_SEQ_MAX, &first_new_seq,
                                 &unused_last_old_seq, why);
@@ -112,13 +109,11 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     return OK;
 }
 
-/* Adds all channels of the slot to both estimates. */
 static enum err add_channels(struct estimate *estimate, struct why *why)
 {
     struct msg_install_sender *sender = estimate->sender;
     struct install_cursor after = {0}; /* used only to hold a copy of the last channel's name */
 
-    /* Open a new iterator after every CHANNELS_PER_ITERATOR channels, so that none stays open for long. */
     uint32_t channels_read;
     enum err err = OK;
     do {
@@ -179,12 +174,10 @@ static void add_dedup(struct estimate *estimate, uint64_t messages_max)
 enum err msg_install_sender_estimate(struct msg_install_sender *sender, uint64_t base,
                                      struct msg_install_sender_estimate *ret, struct why *why)
 {
-    /* Both kinds of install send the small rows that describe the whole slot, which take about VALUES_BYTES. */
     struct msg_install_sender_estimate result = {.full_bytes = VALUES_BYTES, .delta_bytes = VALUES_BYTES};
     result.delta_possible = base >= sender->first_base && base <= sender->applied.index;
 
-    /* One view serves for all channels: add_channel moves it to each in turn. `value` and `scratch` are its read
-     * buffers. */
+    /* One view serves for all channels: add_channel moves it to each in turn. */
     struct estimate estimate = {.sender = sender, .base = base, .result = &result};
     estimate.view.store = sender->store;
     estimate.view.snapshot = sender->snapshot;

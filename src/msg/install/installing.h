@@ -2,7 +2,7 @@
 /* Private header of src/msg/install: the cursor, the sender and the sink of an install (msg/install.h). A row is *above
  * the base* if an entry after the base has written it.
  *
- * Thread: as install.h. */
+ * Thread: a sender is used by one thread at a time, a sink by the disk thread. */
 #ifndef MSG_INSTALLING_H
 #define MSG_INSTALLING_H
 
@@ -12,7 +12,7 @@
 
 /* ---- cursors (cursor.c) -------------------------------------------------------------------------- */
 /* The steps of an install, in order; each sends one kind of rows. A full install runs from VALUES to USERS. A delta
- * runs VALUES, and then from RECORDS to CHANGED_USERS. */
+ * runs VALUES, and then from RECORDS to CHANGED_USERS. The numbers are a part of the cursor's format. */
 enum install_step {
     STEP_VALUES = 1,
     STEP_MESSAGES,
@@ -27,12 +27,12 @@ enum install_step {
     STEP_DONE
 };
 
-/* The parts in which a delta sends a changed channel, in order (sender_delta.c). PART_DEDUP_ROW occurs only if a chunk
- * has ended between a message and its dedup row: it sends that row, and returns to PART_MESSAGES. */
+/* The parts in which a delta sends a changed channel, in order. The top of sender_delta.c says what each one has. */
 enum install_part { PART_DELETED_RANGES = 1, PART_MESSAGES, PART_DEDUP_ROW, PART_ROW, PART_DEDUP_SCAN, PART_END };
 
 enum { INSTALL_KEY_MAX_BYTES = 2048 };
-/* A small row can make the sink write thousands of rows. No further row joins a batch of this size. */
+/* A small row can make the sink write thousands of rows. So the sender ends a chunk when its delete records make the
+ * sink write this much, and the sink of a delta writes its batch when it reaches this size. */
 enum { INSTALL_BATCH_SOFT_BYTES = 2 << 20 };
 
 struct install_cursor {
@@ -161,10 +161,10 @@ struct msg_sink {
     uint64_t counts[STORE_FAMILIES];
     struct buf cursor; /* owned */
 
-    struct sink_tally tally;           /* includes the open batch */
-    struct sink_tally saved_tally;     /* as stored */
+    struct sink_tally tally;           /* includes the rows in `batch` */
+    struct sink_tally saved_tally;     /* as stored; restored if a chunk fails */
     struct store_batch *batch;         /* owned; empty outside msg_sink_rows */
-    bool has_unwritten_deleted_ranges; /* the open batch changes deleted ranges */
+    bool has_unwritten_deleted_ranges; /* `batch` changes deleted ranges */
     struct sink_channel cached_channel;
     struct store_value value; /* owned */
     struct buf decode_memory; /* owned; memory for the ranges of a decoded delete record */
@@ -172,17 +172,16 @@ struct msg_sink {
 
 /* sink_state.c: adds the sink's progress (STORE_SLOT_SINK) to batch. */
 void sink_put_progress(const struct msg_sink *sink, struct store_batch *batch);
-/* Writes the sink's open batch together with its progress and its tally, without fsync. Later reads see the rows. */
+/* Writes the sink's batch without fsync. It includes the progress and the tally, so that these match the rows after a
+ * crash. Later reads see the rows. */
 MUST_USE enum err sink_write_batch(struct msg_sink *sink, struct why *why);
-/* These two add the hash of a row to the digest of the sink's tally, and subtract it. */
 void sink_digest_add(struct msg_sink *sink, struct hash128 hash);
 void sink_digest_sub(struct msg_sink *sink, struct hash128 hash);
 /* Describes in *why that the sink could not read `what`. Returns err. */
 enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what, struct why *why);
 /* Finds a dedup generation in the sink's tally. NULL: there is none with this id. */
 struct generation *sink_find_generation(struct msg_sink *sink, uint64_t id);
-/* Called when the sender has sent its list of dedup generations: `value` is the row STORE_SLOT_GENERATIONS. Replaces
- * the sink's list with the received list. */
+/* Replaces the sink's list of generations with `value`, the sender's STORE_SLOT_GENERATIONS. */
 MUST_USE enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct why *why);
 /* sink_delta.c: merges one row of a delta with what the receiver has. `row` is the decoded form of `raw`. */
 MUST_USE enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,

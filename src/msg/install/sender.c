@@ -2,14 +2,10 @@
 /* The sender of an install: reads a slot's rows from one snapshot of the store, chunk by chunk.
  *
  * Within an install, the same cursor always gives the same chunk. So after a broken connection, only the chunks that
- * were in transit are sent again. The cursor also counts the rows sent so far, and the install's last frame (END)
- * reports that count.
+ * were in transit are sent again. The cursor also counts the rows sent so far, for the END frame (wire/chunk.h).
  *
- * A full install sends the values of the slot, then messages, channels, deleted ranges, delete records, dedup rows and
- * user rows, each in key order and as they are stored. Reading a row checks its CRC. Iterators are closed at the end of
- * each chunk. sender_delta.c produces the rows of a delta.
- *
- * A table can be damaged in a part that holds only deleted messages. A full install skips such damage. */
+ * A full install sends the slot values, and then the families in the order of enum install_step, each in key order and
+ * as it is stored. Iterators are closed at the end of each chunk. sender_delta.c produces the rows of a delta. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -23,8 +19,8 @@ enum err sender_fault(const struct msg_install_sender *sender, enum err err, con
     return why_set(why, err, "cannot read the %s of slot %u for an install", what, sender->slot);
 }
 
-/* The visitor of load_delta_limits. The index of ended jobs ascends by the log index of their last change
- * (entry->number), so the last call leaves the highest one in *changed_index. */
+/* The index of ended jobs ascends by the log index of their last change (entry->number), so the last call leaves the
+ * highest one in *changed_index. */
 static bool note_last_job_change(void *changed_index, const struct job_entry *entry)
 {
     *(uint64_t *)changed_index = entry->number;
@@ -39,8 +35,7 @@ static enum err load_delta_limits(struct msg_install_sender *sender, struct why 
      * last FORGET command. No row is left that could tell the receiver which channel to remove. */
     sender->first_base = MAX(sender->state.floor.index, sender->state.last_forget_index);
 
-    /* When a delete job ends, it may remove user rows. A delta cannot name the removed rows, so it has to send all that
-     * remain. Find the last change of any ended job. job_changed_index stays 0 if there is none after first_base. */
+    /* Find the last change of any ended job, which may have removed user rows. */
     const struct job_range ended = jobs_changed_after(sender->first_base);
     enum err err = store_visit_jobs(sender->store, sender->snapshot, sender->slot, ended, note_last_job_change,
                                     &sender->job_changed_index);
@@ -57,7 +52,7 @@ enum err msg_install_sender_open(struct msg *msg, uint32_t slot, struct msg_inst
 
     enum err err = store_get_applied(sender->store, sender->snapshot, slot, &sender->applied);
     if (err != OK)
-        sender_fault(sender, err, "applied index", why); /* fills *why */
+        sender_fault(sender, err, "applied index", why);
     else
         err = slot_read_state(sender->store, sender->snapshot, slot, &sender->state, why);
     if (err == OK)
@@ -98,7 +93,6 @@ enum err msg_install_sender_start(struct msg_install_sender *sender, enum msg_in
     assert(kind == MSG_INSTALL_DELTA || kind == MSG_INSTALL_FULL);
     assert(kind == MSG_INSTALL_DELTA || base == 0);
 
-    /* A delta must report all deletes since its base. The slot knows them only since first_base. */
     if (kind == MSG_INSTALL_DELTA && (base < sender->first_base || base > sender->applied.index)) {
         return why_set(why, ERR_CONFLICT,
                        "cannot make a delta of slot %u since %" PRIu64 ": deletes are known since %" PRIu64
@@ -154,7 +148,6 @@ bool sender_add_row(struct chunk_writer *writer, const struct store_row *row)
     return sender_add(writer, row->family, buf_bytes(&sender->key), buf_bytes(&sender->row));
 }
 
-/* Sends the replicated slot values. */
 enum err sender_add_values(struct chunk_writer *writer, struct why *why)
 {
     const enum store_slot_key *keys = store_replicated_keys;
@@ -164,7 +157,6 @@ enum err sender_add_values(struct chunk_writer *writer, struct why *why)
         if (keys[i] <= writer->at.number)
             continue;
 
-        /* row.small gets the bytes of the value. They stay in the buffer sender->value. */
         struct store_row row = {.family = STORE_SLOTS, .slot = sender->slot, .number = keys[i]};
         enum err err =
             store_get_slot_value(sender->store, sender->snapshot, sender->slot, keys[i], &sender->value, &row.small);
@@ -273,8 +265,7 @@ enum err sender_add_messages(struct chunk_writer *writer, struct why *why)
     bool has_more_rows = true;
     enum err err = add_stored_rows(writer, STORE_MESSAGES);
 
-    /* Damage where only deleted messages were does not stop the install. skip_harmless_damage either moves the cursor
-     * forward, finds that no rows are left, or fails, so the loop ends. */
+    /* skip_harmless_damage either moves the cursor forward, finds that no rows are left, or fails, so the loop ends. */
     while (err == ERR_CORRUPT && has_more_rows) {
         err = skip_harmless_damage(writer, &has_more_rows, why);
         if (err != OK)
@@ -315,8 +306,7 @@ static enum err add_rows_of_step(struct chunk_writer *writer, struct why *why)
     return OK;
 }
 
-/* Moves the cursor to the beginning of the next step. Both kinds of install begin with STEP_VALUES. A full install then
- * runs through the steps up to STEP_USERS, and a delta through those from STEP_RECORDS to STEP_CHANGED_USERS. */
+/* Moves the cursor to the beginning of the next step. */
 static void enter_next_step(struct install_cursor *at)
 {
     assert(at->step != STEP_DONE);
@@ -328,7 +318,6 @@ static void enter_next_step(struct install_cursor *at)
     else
         at->step++;
 
-    /* Clear the fields that say how far a step has come. */
     at->part = 0;
     at->number = at->generation = 0;
     at->id_len = at->key_len = 0;
@@ -399,7 +388,6 @@ enum err msg_install_sender_end(const struct msg_install_sender *sender, struct 
 
     ret->target = (struct raft_pos){.term = sender->applied.term, .index = sender->applied.index};
     ret->digest = sender->applied.digest;
-    /* The frame has the number of rows of each family. Its unused counts are 0. */
     memset(ret->counts, 0, sizeof(ret->counts));
     memcpy(ret->counts, at.counts, sizeof(at.counts));
     ret->counts_count = STORE_FAMILIES;

@@ -2,7 +2,7 @@
 /* Selects the rows of a delta, on the sender.
  *
  * The receiver has applied the log up to index A, the base. The snapshot of the sender is at index T, the target. After
- * the slot-wide values, a delta sends what has changed in between:
+ * the slot values, a delta sends what has changed in between:
  *
  * 1. STEP_RECORDS: the delete records in (A, T].
  * 2. STEP_CHANGES: for each changed channel, in key order:
@@ -12,17 +12,12 @@
  *      PART_ROW             the channel row
  *      PART_DEDUP_SCAN      A dedup row's key is computed from its message. So if a message stored after A may have
  *                           been deleted, PART_MESSAGES sends no dedup rows, and this part finds them by a scan.
- * 3. STEP_CHANGED_USERS: the user rows and the rows of delete jobs written after A, found by a scan. No row says which
- *    user rows were removed, because that would keep the users' names. So if a job has ended after A, or the row of a
- *    user without messages was dropped, all user rows are sent, and the receiver removes its own first.
+ * 3. STEP_CHANGED_USERS: the proofs, delete jobs and user rows written after A, found by a scan (receiver_needs).
  *
  * A channel has changed if its row or its last message was written after A. Testing this takes one seek per channel.
- * Within a channel, seqs are in log order, so the messages after A are the last ones. An exponential search from the
- * end finds the first of them.
  *
- * The delete records say which seqs were deleted since A. The store merges adjacent deletes into one deleted range. So
- * the start seqs of the deletes are sorted, and each deleted range is looked up only once. At most CHANGES_WINDOW of
- * these seqs, the *window*, are kept at a time. */
+ * The delete records say which seqs were deleted since A. Their start seqs are sorted, so that each deleted range is
+ * looked up only once. At most CHANGES_WINDOW of these seqs, the *window*, are kept at a time. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -33,8 +28,7 @@
  * long. */
 enum { CHANGES_WINDOW = 65536, CHANNELS_PER_ITERATOR = 4096, ROWS_PER_ITERATOR = 100000 };
 
-/* Asserts that the base is recent enough. A delta reports deletes only through their records, and those up to the floor
- * may be gone. And it cannot report that a channel was forgotten. */
+/* load_delta_limits in sender.c says why the base must not be lower. */
 static void assert_delta_is_possible(const struct msg_install_sender *sender)
 {
     assert(sender->kind == MSG_INSTALL_DELTA);
@@ -111,9 +105,10 @@ enum err sender_find_first_new(struct msg_install_sender *sender, struct channel
         return OK;
     }
 
-    /* Search for the boundary between old and new messages. Those with a seq <= low are old, and those with a seq >=
-     * high are new. Usually few are new, so step back from the end by 1, 2, 4, ... seqs. Once a probe finds no new
-     * message, switch to a binary search. */
+    /* Within a channel, seqs are in log order, so search for the boundary between old and new messages. Those with a
+     * seq
+     * <= low are old, and those with a seq >= high are new. Usually few are new, so step back from the end by 1, 2, 4,
+     * ... seqs. Once a probe finds no new message, switch to a binary search. */
     bool is_doubling = true;
     while (low + 1 < high) {
         uint64_t probe_seq = low + (high - low) / 2;
@@ -196,8 +191,8 @@ static enum err add_starts_of_holes(struct msg_install_sender *sender, struct ch
 /* Finds where messages of a channel were deleted since the base, so that the deleted ranges there can be sent. For
  * example, deletes of the seqs 5-9 and 20-30 put 5 and 20 into changes->starts, the window.
  *
- * To limit memory, one call collects at most CHANGES_WINDOW seqs, lowest first. It skips the seqs up to `after`, so a
- * later call can fetch the rest. Also records the highest seq deleted since the base in changes->max_deleted_seq. */
+ * Skips the seqs up to `after`, so that a later call can fetch those that did not fit. Also records the highest seq
+ * deleted since the base in changes->max_deleted_seq. */
 static enum err load_window(struct msg_install_sender *sender, struct channel_rows rows, uint64_t after,
                             struct why *why)
 {
@@ -206,7 +201,6 @@ static enum err load_window(struct msg_install_sender *sender, struct channel_ro
     changes->has_more_starts = false;
     changes->window_after = after;
 
-    /* Holes and skipped seqs have no delete records, so they are found separately. */
     enum err err = changes->has_deleted_ranges ? add_starts_of_holes(sender, rows, why) : OK;
     if (err != OK)
         return err;
@@ -229,9 +223,8 @@ static enum err load_window(struct msg_install_sender *sender, struct channel_ro
     return err == OK ? OK : sender_fault(sender, err, "delete log", why);
 }
 
-/* Finds what has changed in a channel since the base, and caches it in sender->changes: the seq of the first new
- * message, and the start seqs of the new deletes (at most CHANGES_WINDOW of them). Does nothing if the cache already
- * describes this channel, as when the channel spans several chunks. */
+/* Finds what has changed in a channel since the base, and caches it in sender->changes. Does nothing if the cache
+ * already describes this channel, as when the channel spans several chunks. */
 static enum err load_changes(struct msg_install_sender *sender, struct channel channel, const struct row_channel *row,
                              struct why *why)
 {
@@ -272,8 +265,8 @@ static bool needs_dedup_scan(const struct delta_changes *changes)
 }
 
 /* ---- parts of a channel ---------------------------------------------------------------------------- */
-/* Adds the channel's changed deleted ranges to the chunk, until the chunk is full. The window has the first seqs of
- * deletes that the receiver has missed, in ascending order. For each seq, the stored range that contains it is sent.
+/* Adds the channel's changed deleted ranges to the chunk, until the chunk is full. For each seq of the window, the
+ * stored range that contains it is sent.
  *
  * Several deletes can share a range: deletes of 3-5 and 6-9 are stored as 3-9. To send that range only once,
  * writer->at.number remembers the last seq that was sent, here 9. */
@@ -306,8 +299,7 @@ static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel
     return OK;
 }
 
-/* Adds the channel's deleted ranges that have changed since the base, until the chunk is full. The ranges are looked up
- * by the start seqs of the deletes. */
+/* Adds the channel's deleted ranges that have changed since the base, until the chunk is full. */
 static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &writer->sender->changes;
@@ -336,8 +328,7 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
     struct msg_install_sender *sender = writer->sender;
 
     /* Find the generation that has the dedup row: the last one that began before the message was stored. They are
-     * listed oldest first, and the id of each is the log index at which it began. The loop leaves the result at
-     * generations[i - 1]. If i is 0, that generation has expired. */
+     * listed oldest first. The loop leaves the result at generations[i - 1]. If i is 0, that generation has expired. */
     uint64_t stored_index = message_id_log_index(row->message_id);
     uint32_t i = sender->state.generations_count;
     while (i > 0 && sender->state.generations[i - 1].id >= stored_index)
@@ -364,9 +355,8 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
     return OK;
 }
 
-/* PART_DEDUP_ROW: the previous chunk ended with the message at seq writer->at.number, and had no room for its dedup
- * row. Reads that message again to compute the key of the dedup row, and adds the dedup row. Then returns the cursor to
- * PART_MESSAGES, which continues after that seq. */
+/* PART_DEDUP_ROW: adds the dedup row of the message at seq writer->at.number. Then returns the cursor to PART_MESSAGES,
+ * which continues after that seq. */
 static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_install_sender *sender = writer->sender;
@@ -387,7 +377,6 @@ static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channe
 static enum err add_edited_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_install_sender *sender = writer->sender;
-    /* The index of edits has one row for each edited message: its seq, and the log index of its last edit. */
     struct store_iter *iter = store_iter_edits(sender->store, sender->snapshot, sender->slot, channel,
                                                writer->at.number + 1, sender->changes.last_old_seq);
     enum err err = OK;
@@ -433,7 +422,6 @@ static enum err add_new_messages(struct chunk_writer *writer, struct channel cha
             break;
         writer->at.number = row.number;
 
-        /* If the chunk ends between a message and its dedup row, the next chunk begins with that row. */
         if (!needs_dedup_scan(changes)) {
             err = add_dedup_row(writer, channel, &row.message, why);
             writer->at.part = writer->is_full ? PART_DEDUP_ROW : PART_MESSAGES;
@@ -446,8 +434,8 @@ static enum err add_new_messages(struct chunk_writer *writer, struct channel cha
     return err;
 }
 
-/* Whether the receiver needs a row that a scan has found. Normally it needs those above the base. The row is a dedup
- * row or is of the family STORE_USERS. */
+/* Whether the receiver needs a row that a scan has found. Normally it needs those above the base. The row is of the
+ * family STORE_DEDUP or STORE_USERS. */
 static bool receiver_needs(const struct msg_install_sender *sender, const struct store_row *row)
 {
     if (row->family == STORE_DEDUP)
@@ -458,15 +446,15 @@ static bool receiver_needs(const struct msg_install_sender *sender, const struct
         return row->delete_job.changed_index > sender->base;
 
     /* This is a user row. User rows can be removed when a delete job ends, and by the command DROP_SENDERS. If either
-     * has happened after the base, the delta cannot say which rows are gone. The receiver then removes all its user
-     * rows, and so needs the unchanged ones too. */
+     * has happened after the base, the delta cannot say which rows are gone, because that would keep the users' names.
+     * The receiver then removes all its user rows, and so needs the unchanged ones too. */
     bool may_have_removed_rows =
         sender->job_changed_index > sender->base || sender->state.senders_dropped_index > sender->base;
     return may_have_removed_rows || user_row_changed_index(&row->user_channel) > sender->base;
 }
 
 /* Reads the rows of `range` from the cursor on, and adds those that the receiver needs. `what` names them in an error.
- * So that no iterator stays open for long, it stops after ROWS_PER_ITERATOR rows, and sets *ret_hit_read_limit. */
+ * It stops after ROWS_PER_ITERATOR rows, and sets *ret_hit_read_limit. */
 static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range range, const char *what,
                           bool *ret_hit_read_limit, struct why *why)
 {
@@ -496,10 +484,8 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
     return err == OK ? OK : sender_fault(sender, err, what, why);
 }
 
-/* PART_DEDUP_SCAN: adds to the chunk the channel's dedup rows that the receiver lacks. Normally there is nothing to do,
- * because each dedup row was looked up through its message and sent with it. But when a message is deleted, its dedup
- * row remains, and can no longer be found that way. So if a message newer than the base may have been deleted, this
- * function scans the channel's dedup rows in each generation. */
+/* PART_DEDUP_SCAN: adds to the chunk the channel's dedup rows that the receiver lacks. It does nothing unless
+ * needs_dedup_scan. */
 static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     const struct msg_install_sender *sender = writer->sender;
@@ -509,9 +495,8 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
 
     for (uint32_t i = 0; i < state->generations_count; i++) {
         uint64_t id = state->generations[i].id;
-        /* Skip a generation that has no rows above the base, or that earlier chunks have sent. The id of a generation
-         * is the log index at which it began. So if the next one has id 101, this one has rows up to log index 100, and
-         * a receiver with base 100 has them all. */
+        /* Skip a generation that has no rows above the base, or that earlier chunks have sent. If the next one has id
+         * 101, this one has rows up to log index 100, and a receiver with base 100 has them all. */
         bool is_before_base = i + 1 < state->generations_count && state->generations[i + 1].id <= sender->base + 1;
         bool is_sent = id < writer->at.generation;
         if (is_before_base || is_sent || state->generations[i].rows == 0)
@@ -537,7 +522,6 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
     return OK;
 }
 
-/* Moves the cursor to the beginning of a part of the current channel. */
 static void enter_part(struct install_cursor *at, enum install_part part)
 {
     at->part = (uint8_t)part;
@@ -545,8 +529,8 @@ static void enter_part(struct install_cursor *at, enum install_part part)
     at->key_len = 0;
 }
 
-/* A changed channel is sent in parts, which the top of this file lists. This adds the rows of the part at which the
- * cursor stands. If they all fit into the chunk, it moves the cursor to the next part. */
+/* Adds the rows of the part at which the cursor stands. If they all fit into the chunk, it moves the cursor to the next
+ * part. */
 static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     assert(writer->sender->changes.is_loaded);
@@ -560,8 +544,6 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
         next_part = PART_MESSAGES;
         break;
     case PART_DEDUP_ROW:
-        /* The previous chunk became full in PART_MESSAGES, between a message and its dedup row. This call sends the
-         * row, and moves the cursor back to PART_MESSAGES. */
         return add_pending_dedup_row(writer, rows.channel, why);
     case PART_MESSAGES:
         /* Each edit writes the channel row, so there are new edits only if that row is above the base. */
@@ -614,8 +596,8 @@ static enum err check_changed(struct msg_install_sender *sender, struct channel 
     return probe_message(sender, rows_of(sender, channel, row), sender->base, MSG_SEQ_MAX, &seq, ret, why);
 }
 
-/* Adds the changed channels that follow the channel in *last_examined, and moves *last_examined along. So that no
- * iterator stays open for long, it stops after CHANNELS_PER_ITERATOR channels, and sets *ret_hit_read_limit. */
+/* Adds the changed channels that follow the channel in *last_examined, and moves *last_examined along. It stops after
+ * CHANNELS_PER_ITERATOR channels, and sets *ret_hit_read_limit. */
 static enum err add_next_channels(struct chunk_writer *writer, struct install_cursor *last_examined,
                                   bool *ret_hit_read_limit, struct why *why)
 {
@@ -660,7 +642,7 @@ static enum err continue_channel(struct chunk_writer *writer, struct why *why)
     if (err == ERR_NOT_FOUND)
         err = why_set(why, ERR_BAD_FORMAT, "the cursor is at a channel that slot %u does not have", sender->slot);
     else if (err != OK)
-        (void)sender_fault(sender, err, "channels", why); /* only fills *why */
+        (void)sender_fault(sender, err, "channels", why);
     else
         err = add_channel(writer, &row, why);
     store_value_done(&value);

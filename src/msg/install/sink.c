@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The sink of an install: checks and stores the rows that a replica receives.
  *
- * The sink saves its progress (sink_state.c) in the same atomic write as the rows, so both match after a crash. For a
- * full install, the first batch removes the whole state of the slot. Rows then arrive in key order, and their hashes
- * are added up. A delta changes existing rows (sink_delta.c).
+ * For a full install, the first batch removes the whole state of the slot. Rows then arrive in key order, and their
+ * hashes are added up. A delta changes existing rows (sink_delta.c).
  *
  * The install is complete when all chunks have arrived, and the rows add up to the counts and the digest that the
- * leader reports. Only then does a batch set the applied index and remove the INSTALLING marker. Until then the applied
+ * leader reports. Only then does a batch set the applied index and remove the install marker. Until then the applied
  * index is 0 (full) or the old one (delta). */
 #include <string.h>
 
@@ -133,8 +132,7 @@ static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *
 /* Counts a dedup row of a full install in its generation, and adds it to the digest. */
 static enum err tally_dedup_row(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    /* row->number is the id of the row's generation. The sender has sent the list of generations before any dedup row,
-     * so a valid row always finds its generation. */
+    /* The sender has sent the list of generations before any dedup row, so a valid row always finds its generation. */
     struct generation *generation = sink_find_generation(sink, row->number);
     if (generation == NULL) {
         return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u", row->number,
@@ -148,7 +146,7 @@ static enum err tally_dedup_row(struct msg_sink *sink, const struct store_row *r
     return OK;
 }
 
-/* Adds a row of a full install to the open batch and to the tally. `row` is the decoded form of `raw`. The slot was
+/* Adds a row of a full install to the sink's batch and to the tally. `row` is the decoded form of `raw`. The slot was
  * emptied first, so no existing row has to be read. */
 static enum err add_full_row(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                              struct why *why)
@@ -165,8 +163,7 @@ static enum err add_full_row(struct msg_sink *sink, const struct store_row *row,
     case STORE_MESSAGES:
         sink_digest_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
 
-        /* The store has an index of edited messages, and an index of messages with a time to live. The sender does not
-         * send these indexes, so rebuild them here. store_put_ttl ignores a message without a time to live. */
+        /* The sender does not send the indexes of edits and of ttls, so rebuild them here. */
         if (row->message.edit.log_index != 0)
             store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
         store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
@@ -205,7 +202,6 @@ static enum err add_full_row(struct msg_sink *sink, const struct store_row *row,
     return err;
 }
 
-/* Describes in *why what is wrong with the chunk that is being received, and returns ERR_CORRUPT. */
 static enum err bad_chunk_error(const struct msg_sink *sink, const char *what, struct why *why)
 {
     return why_set(why, ERR_CORRUPT, "chunk %" PRIu64 " of an install of slot %u: %s", sink->next_chunk_number,
@@ -290,7 +286,7 @@ static enum err add_chunk_rows(struct msg_sink *sink, const struct chunk_rows *r
     return OK;
 }
 
-/* After a failed chunk: empties the open batch, and resets the tally to the one that was last written. */
+/* After a failed chunk: empties the batch, and resets the tally to the one that was last written. */
 static void discard_unwritten(struct msg_sink *sink)
 {
     sink_unload_channel(sink);
@@ -317,9 +313,8 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
             return err;
     }
 
-    /* Add the rows to the batch. In a full install, they must continue in key order from the previous cursor. The
-     * chunk's cursor says how many rows of each family the sender has sent so far, and the sink must arrive at the same
-     * counts. Count in a copy of sink->counts, so that a bad chunk changes no count. */
+    /* The chunk's cursor says how many rows of each family the sender has sent so far, and the sink must arrive at the
+     * same counts. Count in a copy of sink->counts, so that a bad chunk changes no count. */
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
     struct row_position last = position_of(&previous_cursor);
@@ -329,7 +324,6 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
     if (err != OK)
         return err;
 
-    /* The progress is written in the same batch as the rows, so that both match after a crash. */
     memcpy(sink->counts, counts, sizeof(counts));
     sink->next_chunk_number++;
     sink->rows += rows->count;
@@ -341,7 +335,6 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
 
 enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why)
 {
-    /* A chunk that arrives a second time was written already. */
     if (rows->number < sink->next_chunk_number)
         return OK;
     if (rows->number > sink->next_chunk_number) {
@@ -356,7 +349,6 @@ enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, str
 }
 
 /* ---- end ------------------------------------------------------------------------------------------- */
-/* Describes in *why that `what` differs from the sender at the end of the install, and returns ERR_CORRUPT. */
 static enum err mismatch_error(const struct msg_sink *sink, const char *what, struct why *why)
 {
     return why_set(why, ERR_CORRUPT, "an install of slot %u ended with a different %s", sink->slot, what);
@@ -407,7 +399,7 @@ static enum err check_end(struct msg_sink *sink, const struct chunk_end *end, st
     return check_slot_counts(sink, why);
 }
 
-/* Adds to batch the removal of the two slot values that mark an unfinished install. An empty value removes a row. */
+/* Adds to batch the removal of the two slot values that mark an unfinished install. */
 static void remove_install_values(struct msg_sink *sink, struct store_batch *batch)
 {
     store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, BYTES_NONE);

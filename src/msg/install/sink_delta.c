@@ -12,9 +12,7 @@
  * A received deleted range replaces all existing deleted ranges inside it, and the messages in the gaps between them.
  * These messages are not read: their digest is the difference of the running totals at both ends of the gap, plus the
  * changes by edits (row_edit.excess). To keep batches small, at most REMOVALS_PER_BATCH existing ranges are replaced at
- * a time. After each such step, the store has one valid deleted range for the part that is done.
- *
- * The merge functions get a received row twice: decoded (`row`), and as it is stored (`raw`). */
+ * a time. After each such step, the store has one valid deleted range for the part that is done. */
 #include <string.h>
 
 #include "msg/apply/proof.h"
@@ -38,10 +36,10 @@ static enum err remove_record(struct msg_sink *sink, const struct row_delete_rec
     return write_if_large(sink, why);
 }
 
-/* ---- values of the slot ------------------------------------------------------------------------ */
+/* ---- slot values ------------------------------------------------------------------------------- */
 /* The sender has raised its floor to `floor`, and dropped old records from its delete log. Drops the same records on
  * the receiver, looking only at the log indexes in `range`. Some records in `range` may stay (floor_removes). The last
- * removals are left in the open batch. */
+ * removals are left in the sink's batch. */
 static enum err remove_old_records(struct msg_sink *sink, struct floor floor, struct range range, struct why *why)
 {
     enum err err = OK;
@@ -124,9 +122,9 @@ static enum err merge_generations(struct msg_sink *sink, struct bytes value, str
     return OK;
 }
 
-/* Adds the removal of all user rows to the open batch, and subtracts them from the digest. *ret_has_removed must be
- * false at the call, and becomes true if there was a row. A delta cannot say which user rows the sender has removed. So
- * the receiver removes all, and the delta sends the remaining ones again (sender_delta.c). */
+/* Adds the removal of all user rows to the sink's batch, and subtracts them from the digest. *ret_has_removed must be
+ * false at the call, and becomes true if there was a row. The delta then sends those that remain (receiver_needs in
+ * sender_delta.c). */
 static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
 {
     struct store_iter *iter = store_iter_user_channels(sink->store, NULL, sink->slot, /* from_uid */ BYTES_NONE,
@@ -146,9 +144,8 @@ static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_remove
     return OK;
 }
 
-/* Replaces a slot value by the received one, whose bytes are row->small. For three values, a change means that the
- * sender has removed rows, which the receiver must remove too: the floor, the list of dedup generations, and
- * STORE_SLOT_SENDERS_DROPPED. */
+/* Replaces a slot value by the received one. For three values, a change means that the sender has removed rows, which
+ * the receiver must remove too: the floor, the list of dedup generations, and STORE_SLOT_SENDERS_DROPPED. */
 static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                                  struct why *why)
 {
@@ -172,9 +169,8 @@ static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *
     sink_digest_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
 
-    /* STORE_SLOT_SENDERS_DROPPED is the log index of the last DROP_SENDERS. If it has changed, the receiver has missed
-     * such a command, and cannot tell which rows are gone. So it removes all, and the sender sends again those that
-     * remain. The removal is in the same batch as the value, so that a crash cannot separate them. */
+    /* After a missed DROP_SENDERS, remove all user rows in the same batch as the value, so that a crash cannot separate
+     * them. */
     bool has_missed_drop = key == STORE_SLOT_SENDERS_DROPPED && !bytes_is_equal(old, row->small);
     if (!has_missed_drop)
         return OK;
@@ -188,7 +184,7 @@ static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *
 
 /* ---- rows with a log index -------------------------------------------------------------------------- */
 /* Removes the notes that `note` has replaced on the sender. merge_floor has removed those up to the floor, perhaps in
- * the open batch. */
+ * the unwritten batch. */
 static enum err remove_replaced_notes(struct msg_sink *sink, const struct row_delete_record *note, struct why *why)
 {
     enum err err = OK;
@@ -250,8 +246,6 @@ static enum err merge_channel_row(struct msg_sink *sink, const struct store_row 
 static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                             struct why *why)
 {
-    /* row->number is the id of the row's generation. The sender sends the list of generations first, so a valid row
-     * always finds its generation. */
     struct generation *generation = sink_find_generation(sink, row->number);
     if (generation == NULL) {
         return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u", row->number,
@@ -353,8 +347,7 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
     uint32_t count = 0;
     enum err err = OK;
 
-    /* Remove each existing range. The seqs between it and the previous range are a "gap", whose messages still exist.
-     * subtract_gap takes them out of the digest and adds them to to_remove. Their rows are removed at the end, or
+    /* Remove each existing range, and subtract the gap before it. The messages in the gaps are removed at the end, or
      * before a long range, which no removal may span. */
     while (err == OK && count < REMOVALS_PER_BATCH && store_iter_next(iter)) {
         const struct row_deleted *existing = store_iter_deleted_row(iter);
@@ -437,8 +430,7 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
     sink_unload_channel(sink);
 
     /* The received range can cover more existing ranges than one batch may remove, so work in rounds. Usually one round
-     * is enough. remove_inside_range reports how far it has come: it sets cleared.end to the last seq that it has
-     * cleared, and cleared.at_end to the running totals at that seq. */
+     * is enough. */
     for (uint64_t from = received->start;;) {
         struct row_deleted part = *received, cleared = *received;
         enum err err = limit_edits(sink, row->channel, from, &part, why);
@@ -493,10 +485,10 @@ static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
     return err == OK ? OK : sink_fault(sink, err, "deleted ranges", why);
 }
 
-/* For each received message, the caller must know whether the receiver has deleted it, or may have it already. To
- * save reads, this function caches two things in sink->cached_channel: an iterator over the channel's deleted ranges
- * from `seq` on, and the seq of the channel's last stored message. Does nothing if the channel is cached already.
- * May write the open batch. */
+/* For each received message, the caller must know whether the receiver has deleted it, or may have it already. To save
+ * reads, this function caches two things in sink->cached_channel: an iterator over the channel's deleted ranges from
+ * `seq` on, and the seq of the channel's last stored message. Does nothing if the channel is cached already. May write
+ * the sink's batch. */
 static enum err load_channel(struct msg_sink *sink, struct channel channel, uint64_t seq, struct why *why)
 {
     struct sink_channel *loaded_channel = &sink->cached_channel;
@@ -538,7 +530,7 @@ static enum err check_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, st
 {
     const struct sink_channel *loaded_channel = &sink->cached_channel;
     assert(loaded_channel->is_loaded);
-    assert(!sink->has_unwritten_deleted_ranges); /* the iterator cannot see deleted ranges in the open batch */
+    assert(!sink->has_unwritten_deleted_ranges); /* the iterator cannot see deleted ranges that are not written */
     while (loaded_channel->has_deleted_range && loaded_channel->deleted_range.end < seq) {
         enum err err = next_deleted_range(sink, why); /* updates *loaded_channel */
         if (err != OK)
@@ -601,7 +593,7 @@ struct hash128 users_family_row_hash(const struct store_row *row)
 }
 
 /* Stores the row of a delete job, unless the receiver's row is as new. If the row shows that a job for certain users
- * has finished, also removes all user rows, and may write the open batch. */
+ * has finished, also removes all user rows, and may write the sink's batch. */
 static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     const struct row_delete_job *received = &row->delete_job;
@@ -613,9 +605,9 @@ static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *
     if (is_known && existing.changed_index >= received->changed_index)
         return OK;
 
-    /* When a job that selects users is done, it may remove their user rows. If the receiver has missed the end of such
-     * a job, it must remove these rows too. But it cannot tell which, because a finished job no longer has the names of
-     * its users. So it removes all user rows. The sender then sends again those that remain. */
+    /* When a job that selects users is done, it may remove their user rows. The receiver cannot tell which, because a
+     * finished job no longer has the names of its users. The keys of jobs sort before those of user rows, so this
+     * removes none that the delta has brought. */
     bool has_missed_end = received->state == DELETE_JOB_DONE && (!is_known || existing.state == DELETE_JOB_RUNNING);
     bool has_removed = false;
     if (has_missed_end && (received->selection.withheld & SELECTION_FROM_UID) != 0) {
@@ -683,7 +675,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
         return merge_delete_record(sink, row, why);
     case STORE_DEDUP:
         return merge_dedup(sink, row, raw, why);
-    case STORE_USERS: /* this family also stores proofs and delete jobs */
+    case STORE_USERS:
         if (row->kind == STORE_USERS_PROOF)
             return merge_proof(sink, row, why);
         if (row->kind == STORE_USERS_JOB)
@@ -698,7 +690,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
     return why_set(why, ERR_CORRUPT, "a row that does not belong to the state of a slot");
 }
 
-/* ---- reading ahead ------------------------------------------------------------------------------------- */
+/* ---- prefetching --------------------------------------------------------------------------------------- */
 /* Warms the store's cache for merging `row`, which is a message or a deleted range. It makes the two searches in the
  * row's channel that the merge will make, and discards their results:
  * - for the first deleted range from row->number on, which is the seq of the message or the start of the range;
@@ -730,9 +722,7 @@ static enum err prefetch_edits(struct store *store, const struct store_row *row,
     return store_iter_done(iter);
 }
 
-/* To merge the received `row`, sink_merge must look up what the receiver already has. This function makes those lookups
- * in advance, so that the merge finds the rows in the store's cache and need not wait for the disk. The results are
- * discarded; `value` is only a buffer for them. */
+/* Makes the lookups that sink_merge will make for `row`. */
 static enum err prefetch_existing(struct store *store, const struct store_row *row, struct store_value *value)
 {
     struct store_row existing;
@@ -759,7 +749,6 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
     struct buf decode_memory = BUF_INIT;
     struct channel previous_channel = {0}; /* the channel of the previous message */
 
-    /* This thread handles the rows from `first` up to, but not including, `end`. */
     uint64_t first = (uint64_t)rows->count * share / shares, end = (uint64_t)rows->count * (share + 1) / shares;
     enum err err = OK;
 
@@ -775,8 +764,6 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
         if (err != OK || row.slot >= msg->slot_count)
             break;
 
-        /* Edits cause extra reads in the merge. For an edited message, the merge reads the old version. For a deleted
-         * range, the merge looks up which messages in the range were edited. */
         bool is_edited = row.family == STORE_MESSAGES && row.message.edit.log_index != 0;
         if (row.family == STORE_DELETED || is_edited)
             err = prefetch_edits(msg->store, &row, &value);

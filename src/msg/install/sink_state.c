@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Begins to receive an install, and stores how far it has come, so that it can continue after a restart.
  *
- * An unfinished install has two rows of its own, which its first batch writes. STORE_SLOT_INSTALLING, the marker, shows
- * that an install has begun and not ended; the caller chooses its content. STORE_SLOT_SINK is the progress
- * (sink_fields). */
+ * The first batch of an install writes two slot values: the install marker (STORE_SLOT_INSTALLING) and the progress
+ * (STORE_SLOT_SINK). */
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,7 +12,7 @@
 #include "wire/limits.h"
 
 /* ---- the stored progress ----------------------------------------------------------------------- */
-/* Writes or reads the progress of a sink, the slot value STORE_SLOT_SINK. */
+/* Writes or reads the progress of a sink. */
 static void sink_fields(struct codec *codec, struct msg_sink *sink)
 {
     struct slot_state *state = &sink->tally.state;
@@ -40,7 +39,6 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
         codec_hash(codec, &generation->digest);
     }
 
-    /* The cursor tells the sender where the next chunk begins. */
     codec_block(codec, &cursor, WIRE_CURSOR_MAX_BYTES);
     if (codec_is_reading(codec)) {
         sink->kind = (enum msg_install_kind)kind;
@@ -103,7 +101,7 @@ static enum err load_progress(struct msg_sink *sink, struct why *why)
     if (err != OK)
         return sink_fault(sink, err, /* cannot read */ "unfinished state", why);
 
-    sink->saved_tally = sink->tally; /* if a chunk fails, the tally is reset to this copy */
+    sink->saved_tally = sink->tally;
     return OK;
 }
 
@@ -181,8 +179,7 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
 {
     assert(options->marker.len != 0);
 
-    /* The sink changes rows without updating the caches of the code that applies log entries. So write that code's
-     * pending changes, and remove the slot from its caches (slot_uncache). */
+    /* The sink changes rows without updating the caches of the code that applies log entries. */
     enum err err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
@@ -209,7 +206,7 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
     sink->next_chunk_number = sink->rows = sink->bytes = 0;
     memset(sink->counts, 0, sizeof(sink->counts));
     buf_clear(&sink->cursor);
-    sink->saved_tally = sink->tally; /* if a chunk fails, the tally is reset to this copy */
+    sink->saved_tally = sink->tally;
 
     store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, options->marker);
     sink_put_progress(sink, batch);

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tells a reader what has changed in a channel since its position (msg_get_changes, msg/changes.h). The answer is built
- * in two phases:
+/* Implements msg_get_changes (msg/changes.h). The answer is built in two phases:
  *
  * 1. Deletes and edits. They normally come from the delete log. If the records that the reader needs have expired, it
  *    gets all deleted ranges and all edited messages of the channel instead. If the channel has been forgotten, the
@@ -66,7 +65,6 @@ static int compare_starts(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Sorts the ranges, and joins those that overlap or touch. */
 static void range_list_merge(struct range_list *list)
 {
     if (list->count < 2)
@@ -90,7 +88,6 @@ static struct range_list range_list_without(const struct range_list *list, const
 
     /* Both lists ascend, so one pass is enough: i runs through `list`, and k through `others`. */
     for (uint32_t i = 0, k = 0; i < list->count; i++) {
-        /* `rest` is the part of this range that is still to be compared with `others`. */
         struct range rest = list->items[i];
         for (; k < others->count && others->items[k].start <= rest.end; k++) {
             if (others->items[k].start > rest.start)
@@ -183,8 +180,6 @@ static enum err check_unchanged(struct changes_lookup *lookup, bool *ret, struct
     if (!view->exists || position->seq == MSG_SEQ_MAX)
         return OK;
 
-    /* Each delete and edit writes the channel row, and so raises its log index. The row may also show seqs that the
-     * reader lacks. */
     bool row_is_newer = view->row.log_index > position->index || view->row.last_seq > position->seq;
     if (row_is_newer)
         return OK;
@@ -199,7 +194,6 @@ static enum err check_unchanged(struct changes_lookup *lookup, bool *ret, struct
 
 /* ---- deletes ------------------------------------------------------------------------------------ */
 
-/* Reads lookup->state, unless an earlier call has done that. */
 static enum err load_slot_state(struct changes_lookup *lookup, struct why *why)
 {
     if (lookup->has_state)
@@ -304,8 +298,8 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
     struct msg_position *position = &lookup->position;
     uint64_t from_seq = position->scan_seq + 1;
 
-    /* scan_seq is 0 when a scan begins. Remember the current log index: later deletes may hit seqs that the scan has
-     * already passed, so after the scan the reader continues in the delete log from this index. */
+    /* When a scan begins, remember the current log index: later deletes may hit seqs that the scan has already passed,
+     * so after the scan the reader continues in the delete log from this index. */
     if (position->scan_seq == 0)
         position->scan_index = view->applied.index;
 
@@ -414,8 +408,7 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
     return iter_err == OK ? OK : why_set(why, iter_err, "cannot read the delete log of slot %u", view->slot);
 }
 
-/* Whether the channel may have had a delete or an edit since the reader's position. Each of them writes the channel
- * row. */
+/* Whether the channel may have had a delete or an edit since the reader's position. */
 static bool may_have_deletes_or_edits(const struct changes_lookup *lookup)
 {
     const struct row_channel *row = &lookup->view.row;
@@ -433,8 +426,6 @@ static enum err add_changes_without_records(struct changes_lookup *lookup, struc
     if (!may_have_deletes_or_edits(lookup))
         return OK;
 
-    /* If the reader's log index is below the floor, records that it needs may be gone. So send all deleted ranges and
-     * edits of the channel instead. When this scan is complete, it advances the reader's log index. */
     enum err err = load_slot_state(lookup, why);
     if (err == OK && lookup->state.floor.index > lookup->position.index)
         err = scan_deleted_and_edited(lookup, why);
@@ -473,7 +464,7 @@ static enum err read_deletes_and_edits(struct changes_lookup *lookup, struct why
      * position still at 50. If the reader next asked a replica that has applied only 60, it could get an older text.
      *
      * So raise seen_index, the log index that a replica must have applied to serve this reader. Use the log index of
-     * the channel row, which each delete and edit writes, but at most through_index. */
+     * the channel row, but at most through_index. */
     if (may_have_deletes_or_edits(lookup))
         position->seen_index = MAX(position->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
@@ -521,7 +512,7 @@ static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why
     for (uint32_t i = 0; i < page.deleted_count; i++)
         add_deleted_seqs(lookup, page.deleted[i].start, page.deleted[i].end);
 
-    /* Count the messages towards max_bytes. message_bytes takes a row, so wrap each body in one. */
+    /* message_bytes takes a row, so wrap each body in one. */
     for (uint32_t i = 0; i < page.messages_count; i++)
         lookup->bytes += message_bytes(&(struct row_message){.body = page.messages[i].body});
 
@@ -605,15 +596,12 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
     struct msg_change *change = lookup->change;
     struct msg_position *position = &lookup->position;
 
-    /* The answer has two lists of deletes: records from the delete log, and plain ranges of seqs (`deleted`). No seq
-     * should be in both. So sort and merge the ranges, and take out the seqs that the records cover. */
+    /* No seq should be both in a record and in `deleted`. */
     range_list_merge(&lookup->deleted);
     range_list_merge(&lookup->covered_by_records);
     if (lookup->covered_by_records.count > 0)
         lookup->deleted = range_list_without(&lookup->deleted, &lookup->covered_by_records, lookup->arena);
 
-    /* change->start is the position before the delete log and the new messages were read, and `position` is the one
-     * after. Clear their unused fields, so that their encoded forms are short. */
     normalize_position(&change->start);
     normalize_position(position);
     remove_duplicate_edits(lookup);
@@ -644,7 +632,6 @@ static enum err read_changes(struct changes_lookup *lookup, const struct msg_rea
 {
     enum err err = view_load_bounds(&lookup->view, why);
 
-    /* A reader that has given only a log index needs the matching seq. A new reader (history 0) starts at seq 0. */
     if (err == OK && reader->is_by_index && reader->position.history != 0)
         err = derive_seq_from_index(lookup, why);
 
@@ -682,7 +669,6 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
     lookup->position =
         given->history != 0 ? *given : (struct msg_position){.history = history, .index = lookup->through_index};
 
-    /* A replica that is behind the reader sends nothing: it may still have a message that the reader has dropped. */
     ret->is_behind = msg_position_min_index(given) > view->applied.index;
     if (ret->is_behind)
         return OK;
@@ -726,8 +712,6 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
     uint64_t applied_index = lookup.view.applied.index;
     lookup.through_index = query->through_index == 0 ? applied_index : MIN(query->through_index, applied_index);
 
-    /* max_bytes is for all readers together. Once it is reached, the remaining readers get no answer, which the caller
-     * sees from ret->count. */
     struct msg_change *items = arena_alloc(arena, query->readers_count * sizeof(*items));
     uint32_t count = 0;
     for (; err == OK && count < query->readers_count && lookup.bytes < lookup.max_bytes; count++) {

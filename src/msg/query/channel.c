@@ -67,8 +67,6 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
         if (count == capacity)
             channels = arena_grow(arena, channels, count, &capacity, sizeof(*channels));
         err = view_move_with_row(view, store_iter_channel(iter), store_iter_channel_row(iter), why);
-        /* ERR_CORRUPT means that the channel's last message is damaged. With accepts_damaged, the caller wants the
-         * channel listed anyway, as it was at its last readable message. */
         if (err == ERR_CORRUPT && query->accepts_damaged)
             err = view_load_bounds_before_damage(view, why);
         if (err == OK) {
@@ -91,8 +89,7 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
 enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *query, struct arena *arena,
                            struct msg_channels *ret, struct why *why)
 {
-    /* One view serves all channels of the page, so that all are read from the same snapshot. view_close frees the
-     * snapshot and the buffers `value` and `scratch`. */
+    /* One view serves all channels of the page, so that all are read from the same snapshot. */
     struct view view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot};
     store_value_init(&view.value);
     store_value_init(&view.scratch);
@@ -133,8 +130,6 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
         .floor = state.floor.index,
         .requested_floor = state.floor.requested,
 
-        /* Not all records of the delete log are above its floor: those of deletes that clients requested are kept
-         * longer than the others. Subtract the records that remain at or below the floor (kept_count). */
         .above_floor_count = state.delete_records - state.floor.kept_count,
         .erase = state.erase_index,
         .proven = state.proven,

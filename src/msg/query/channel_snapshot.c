@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements struct view (view.h), the state of one channel in one snapshot of the store, and the searches in it. Every
- * query of a channel starts by opening a view.
+/* Implements struct view (view.h).
  *
  * Opening a view reads only the channel row and the last message. The channel's counts and bytes are computed from the
  * running totals in these two rows. */
@@ -97,8 +96,6 @@ enum err view_move_to_channel(struct view *view, struct channel channel, struct 
 
 bool view_move_cached(struct view *view, struct msg *msg, struct channel channel)
 {
-    /* The cache can be newer than the view's snapshot. head_copy detects that from the snapshot's version, and
-     * fails. */
     struct head_version version = {view->heads_epoch, view->applied.index};
     struct found_message last;
     if (!head_copy(msg, view->slot, channel, version, /* memory for the row */ &view->value.raw, &view->row, &last))
@@ -136,9 +133,8 @@ enum err view_open(struct msg *msg, struct channel channel, struct view *ret, st
 
 enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why)
 {
-    /* heads_epoch rises whenever all rows of a slot are replaced. view_move_cached uses a cached head only if the epoch
-     * is still that of the view. Read the epoch before taking the snapshot. Otherwise a replacement between the two
-     * steps would give the view the old rows with the new epoch. */
+    /* Read the epoch before taking the snapshot. Otherwise an install between the two steps would give the view the old
+     * rows with the new epoch. */
     *ret = (struct view){.store = msg->store, .slot = slot, .heads_epoch = atomic_load(&msg->heads_epoch)};
     ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
@@ -172,7 +168,6 @@ void view_close(struct view *view)
 
 enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_found, struct range *ret, struct why *why)
 {
-    /* The channel row has the longest deleted range, which saves a search. */
     struct range longest = view->row.longest_deleted;
     if (longest.start != 0 && seq >= longest.start && seq <= longest.end) {
         *ret_found = true;

@@ -28,7 +28,6 @@ enum { USER_CACHE_SIZE = 1024 };
 
 #define NO_CHANNEL ((struct channel){0})
 
-/* The state of the check of one slot. */
 struct row_check {
     struct store *store;             /* borrowed */
     struct store_snapshot *snapshot; /* borrowed */
@@ -95,8 +94,7 @@ static void add_to_digest(struct row_check *check, struct hash128 hash)
     check->ret->recomputed = hash128_add(check->ret->recomputed, hash);
 }
 
-/* Counts a row as read, with its content_bytes and a fixed overhead. After every PROGRESS_BYTES, calls on_progress,
- * which may wait or end the check. */
+/* May call on_progress, which may wait or end the check. */
 static enum err count_row_as_read(struct row_check *check, size_t content_bytes, struct why *why)
 {
     check->bytes += content_bytes + ROW_OVERHEAD_BYTES;
@@ -200,7 +198,6 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
                              deleted_range->start);
     }
 
-    /* A deleted range stores the running totals before its first seq and at its last seq. */
     if (!totals_is_equal(deleted_range->before_start, walk->totals))
         report_inconsistency(check, walk->channel, "totals before deleted range %" PRIu64, deleted_range->start);
 
@@ -225,8 +222,8 @@ static bool next_edit_matches(struct store_iter *edits, uint64_t seq, const stru
     return indexed->log_index == edit->log_index && totals_is_equal(indexed->excess, edit->excess);
 }
 
-/* Called by walk_message for a message that was edited. Checks that the index of edited messages lists it, and corrects
- * the sums of the walk for the changed payload. */
+/* Checks that the index of edited messages lists this one, and corrects the sums of the walk for the changed
+ * payload. */
 static void walk_edit(struct row_check *check, struct channel_check_walk *walk, uint64_t seq,
                       const struct row_edit *edit)
 {
@@ -244,9 +241,7 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     walk->totals.bytes -= edit->excess.bytes;
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
 
-    /* end_walk compares deleted_bytes with the channel row, where that field also accounts for edits. The reason is
-     * that a channel's size is totals.bytes - deleted_bytes, and an edit leaves the totals alone. So an edit that adds
-     * 4 bytes lowers deleted_bytes by 4. The unsigned value may wrap below 0, but the size is still right. */
+    /* deleted_bytes of the channel row accounts for edits too (replace_payload in apply/edit.c). */
     walk->deleted_bytes -= edit->excess.bytes;
     walk->edited_count++;
     check->edited_messages++;
@@ -266,8 +261,7 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     if (seq > walk->next_seq)
         report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to %" PRIu64, walk->next_seq, seq);
 
-    /* The totals so far plus this message must give the running totals in its row. Those count the message as it was
-     * first stored. So if it was edited (edit.log_index is not 0), walk_edit subtracts the difference. */
+    /* The totals so far plus this message must give the running totals in its row. */
     if (row->edit.log_index != 0)
         walk_edit(check, walk, seq, &row->edit);
     walk->totals.bytes += row->body.payload.len;
@@ -280,7 +274,6 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     if (row->timestamp_ms < walk->last_timestamp_ms || row->message_id <= walk->last_message_id)
         report_inconsistency(check, walk->channel, "timestamp or id falls at %" PRIu64, seq);
 
-    /* A message id contains the slot and the log index of the entry that stored the message. */
     if (message_id_slot(row->message_id) != check->slot || message_id_log_index(row->message_id) > check->applied.index)
         report_inconsistency(check, walk->channel, "message %" PRIu64 " is above the applied index", seq);
 
@@ -308,8 +301,6 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
                              walk->deleted_count, walk->channel_row.deleted_count);
     }
 
-    /* To save searches, the channel row has copies of the first and of the longest deleted range. The walk has
-     * recomputed both in expected_row. */
     struct range stored = walk->channel_row.longest_deleted, found = walk->expected_row.longest_deleted;
     bool has_same_longest = found.start == stored.start && found.end == stored.end;
     if (walk->expected_row.first_deleted_end != walk->channel_row.first_deleted_end || !has_same_longest)
@@ -337,8 +328,7 @@ static enum err check_sender_row(struct row_check *check, struct channel channel
     if (from_uid.len == 0) /* a message without a sender needs no user row */
         return OK;
 
-    /* The messages come in seq order, so a row that is valid for a user's first message is valid for the later ones.
-     * check->checked_pairs remembers the pairs of channel and user that were checked lately. */
+    /* The messages come in seq order, so a row that is valid for a user's first message is valid for the later ones. */
     uint64_t hash = hash64_of(from_uid, hash64_of(channel.id, channel.type));
     if (check->checked_pairs[hash % USER_CACHE_SIZE] == hash)
         return OK;
@@ -447,7 +437,7 @@ static enum err walk_channel_if_empty(struct row_check *check, struct channel ch
     enum err err = store_find_message_at_or_before(check->store, check->snapshot, check->slot, channel, MSG_SEQ_MAX,
                                                    &check->value, &seq, &row);
     if (err == OK)
-        return OK; /* check_messages has already checked this channel */
+        return OK;
     if (err != ERR_NOT_FOUND)
         return set_read_error(check, err, "messages", why);
 
@@ -476,7 +466,6 @@ static enum err check_channels(struct row_check *check, struct why *why)
     return loop_or_iter_error(check, err, iter_err, "channels", why);
 }
 
-/* Checks that the channel of a deleted range has a channel row. */
 static enum err check_has_channel(struct row_check *check, struct channel channel, struct why *why)
 {
     struct row_channel row;
@@ -509,8 +498,8 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
     return loop_or_iter_error(check, err, iter_err, "deleted ranges", why);
 }
 
-/* Checks that the index which `iter` reads has expected_rows rows. An index needs this check because it is not part of
- * the digest. `name` names the index in error texts. Closes iter. */
+/* Checks that the index which `iter` reads has expected_rows rows. `name` names the index in error texts. Closes
+ * iter. */
 static enum err check_index_row_count(struct row_check *check, struct store_iter *iter, uint64_t expected_rows,
                                       const char *name, struct why *why)
 {
@@ -542,7 +531,6 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
         check->ret->delete_records++;
         kept_count += record->log_index <= state->floor.index;
 
-        /* Each record also has rows ("blocks") in an index by seq. run_check later verifies their total. */
         check->expected_seq_index_rows += store_count_delete_blocks(record);
 
         /* The record is wrong if it should have been removed already, or if its log entry has not been applied yet. */
@@ -611,7 +599,6 @@ static enum err check_dedup(struct row_check *check, const struct slot_state *st
     return OK;
 }
 
-/* The visitor with which check_jobs counts the rows of the indexes of jobs. */
 static bool count_job_index_row(void *count, const struct job_entry *entry)
 {
     (void)entry;
@@ -634,7 +621,6 @@ static enum err check_jobs(struct row_check *check, struct why *why)
     if (err != OK)
         return err;
 
-    /* Count the actual rows of all job indexes. JOB_INDEX_BLOCKING is the first value of the enum. */
     for (enum job_index index = JOB_INDEX_BLOCKING; iter_err == OK && index <= JOB_INDEX_LAST; index++)
         iter_err = store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_index_row,
                                     &index_rows);
@@ -653,7 +639,6 @@ static bool add_proof_to_digest(void *arg, const struct row_proof *row)
     return true;
 }
 
-/* Adds all proofs to the digest. They are stored separately for each scope of purge. */
 static enum err sum_proofs(struct row_check *check, struct why *why)
 {
     enum err err = OK;
@@ -720,7 +705,6 @@ static void check_counts(struct row_check *check, const struct slot_state *state
     }
 }
 
-/* Runs all parts of the check, and fills check->ret. */
 static enum err run_check(struct row_check *check, struct why *why)
 {
     struct slot_state state;

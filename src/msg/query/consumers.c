@@ -28,9 +28,8 @@ static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snap
 
         records_read++;
 
-        /* A delete counts only if the consumer may have read its channel. Normally the record names that channel. If
-         * the name has been erased, record->trace has only hints, such as a prefix of the name. possible_channels is
-         * then every channel that fits the hints. */
+        /* A delete counts only if the consumer may have read its channel. If the channel is forgotten, record->trace
+         * has only hints, such as a prefix of the name. possible_channels is then every channel that fits the hints. */
         const struct selection possible_channels = selection_of_record(record->channel, record->trace);
 
         /* To bound the work, give up after RECORDS_MAX records and report the time of the last one. That may overstate

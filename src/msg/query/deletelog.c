@@ -56,7 +56,6 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
 
     uint64_t last_seen_index = 0;
 
-    /* Begin after the records that the floor shows to be gone: stepping over removed rows is slow. */
     uint64_t after_index = floor_skip_removed(floor, query->since_index);
     struct store_iter *iter = NULL;
     if (after_index != UINT64_MAX) /* or after_index + 1 would wrap around */
@@ -111,8 +110,6 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
     store_snapshot_free(msg->store, snapshot);
 
     if (err == OK) {
-        /* Tell the caller above which log index the list is complete. Requested deletes can be kept longer than the
-         * others, so they have their own floor. */
         found.floor = query->only_requested ? state.floor.requested : state.floor.index;
         found.applied_index = applied.index;
         *ret = found;
@@ -123,8 +120,6 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
 enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index, uint64_t max,
                          struct msg_deletes_sum *ret, struct why *why)
 {
-    /* The oldest records have been removed, up to the floor. Begin the scan after them, because the database is slow to
-     * step over removed rows. */
     struct floor floor;
     enum err err = slot_read_floor(msg->store, /* snapshot */ NULL, slot, &floor, why);
     if (err != OK)

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tells a reader which messages were added, edited or deleted in one slot since its last query. The entry point is
- * msg_get_feed (msg/feed.h).
+/* Implements msg_get_feed (msg/feed.h).
  *
  * A reader that keeps up is served from the recent changes in memory (msg/recent.h), which say which rows to read. For
- * any other reader the slot is scanned. A scan covers the entries from the reader's log index to the *target*, which is
- * the applied index at the start of the scan. It has two phases:
+ * any other reader the slot is scanned. A scan covers the entries from the reader's log index to its target, the
+ * applied index at the start of the scan. It has two phases:
  * - RECORDS sends the delete log. Only the log shows the deletes of a channel that is forgotten before CHANNELS
  *   reaches it.
  * - CHANNELS sends the new messages of each channel, from msg_get_changes.
@@ -138,7 +137,7 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
 
     add_event(walk, (struct feed_event){.kind = FEED_DELETE,
                                         .channel = copy_channel(walk, row->channel),
-                                        .number = row->log_index, /* for a delete, not a channel number */
+                                        .number = row->log_index,
                                         .ranges = copy_ranges(walk, row->ranges, row->ranges_count),
                                         .ranges_count = row->ranges_count,
                                         .deleted_at_ms = row->deleted_at_ms});
@@ -170,9 +169,8 @@ static bool is_needless(const struct feed_walk *walk, const struct recent_change
     return change->channel.id.len == 0 || message_id_at(walk, change, change->count - 1u) <= walk->progress.sent_id;
 }
 
-/* Called by recent_visit for each recent change, oldest first. Copies the change to the struct collected_changes in
- * `arg` if the reader needs it. Returns false, which ends the visit, when max_items changes are collected and another
- * one is needed. */
+/* Copies the change to the struct collected_changes in `arg` if the reader needs it. Returns false, which ends the
+ * visit, when max_items changes are collected and another one is needed. */
 static bool collect_change(void *arg, const struct recent_change *change)
 {
     struct collected_changes *collected = arg;
@@ -286,7 +284,6 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
     struct feed_scan *scan = &walk->progress.scan;
-    /* In this phase, scan->last_item is the log index of the last record that was sent; 0: none yet. */
     uint64_t after_index = MAX(scan->last_item, walk->progress.index);
 
     /* If the delete log no longer has all records that the reader needs, this phase sends nothing. `missed_records`
@@ -302,7 +299,7 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
     for (uint32_t records_read = 1; err == OK && !is_at_limit && iter != NULL && store_iter_next(iter);
          records_read++) {
         err = add_record(walk, store_iter_delete_record(iter), why);
-        scan->last_item = store_iter_number(iter); /* the record's log index */
+        scan->last_item = store_iter_number(iter);
         is_at_limit = is_full(walk) || records_read == walk->query->max_items;
     }
 
@@ -417,8 +414,6 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     struct feed_scan *scan = &walk->progress.scan;
     struct channel_batch batch;
 
-    /* The scan continues from the channel at which the previous query stopped, and needs that channel's name. A cursor
-     * stores only the channel's number, scan->last_item (0: no channel yet). So look the name up if it is missing. */
     bool lacks_name = scan->last_item != 0 && walk->progress.scan_channel.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
@@ -434,7 +429,6 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
         return OK;
     }
 
-    /* Get the changes of these channels. Each element of batch.readers is a channel and the reader's position in it. */
     struct msg_changes_query changes_query = {.slot = query->slot,
                                               .history = query->history,
                                               .readers = batch.readers,
@@ -489,8 +483,6 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 {
     struct feed_scan *scan = &walk->progress.scan;
 
-    /* Earlier queries have covered the numbers up to scan->last_item. List the numbers in use above it, ascending. The
-     * list ends with a number above all that were assigned, so that the last gap has an end too. */
     struct buf list = BUF_INIT;
     enum err err = list_numbers_in_use(walk, &list, why);
     const uint64_t *used_numbers = (const void *)list.data;
@@ -530,8 +522,7 @@ static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
                                                   collected.through_index, collect_change, &collected))
         return add_recent_changes(walk, &collected, why);
 
-    /* The reader is too far behind, and needs a scan. But its cursor has room for the scan of only one slot, so the
-     * caller may have forbidden another. In that case, send nothing, and only report that a scan is needed. */
+    /* The reader is too far behind, and needs a scan. If the caller has forbidden one, only report that. */
     walk->needs_scan = !walk->query->may_scan;
     if (walk->needs_scan)
         return OK;
@@ -571,9 +562,6 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* The scan may have begun on another replica, and left out a channel that was already forgotten there. If this
-     * replica has not applied that FORGET yet, the scan must start over, or it would report nothing about the
-     * channel. */
     restart_scan_if_forget_is_missing(walk);
     switch ((enum feed_phase)walk->progress.scan.phase) {
     case FEED_NO_SCAN:

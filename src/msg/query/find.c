@@ -41,7 +41,6 @@ static enum err find_delete_index(struct view *view, uint64_t seq, struct range 
     return err == ERR_NOT_FOUND ? OK : view_fault(view, err, "the delete log", seq, why);
 }
 
-/* Describes in *why the reason that the channel has never had a message with this seq. */
 static void explain_unused_seq(const struct view *view, uint64_t seq, struct why *why)
 {
     if (skipped_in(view->row.skipped, (struct range){seq, seq}) > 0)
@@ -208,8 +207,7 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
     for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++) {
         bool is_repeated = i > 0 && sorted_seqs[i] == sorted_seqs[i - 1];
 
-        /* A full answer sets picker->next_seq, which ends this loop. The client then asks again with that seq in
-         * query->number, and already has the seqs below it. */
+        /* The client already has the seqs below query->number. */
         if (sorted_seqs[i] >= query->number && !is_repeated)
             err = pick_seq(&picker, sorted_seqs[i], why);
     }
@@ -229,8 +227,7 @@ static enum err pick_from_dedup(struct picker *picker, const struct msg_query *q
     struct hash128 id = row_dedup_id(view->channel, query->from_uid, query->names[0]);
     enum err err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
 
-    /* The oldest generation comes first, so the seqs ascend, as pick_seq requires. The answer comes in pages: this page
-     * begins at the seq query->number, and is full once picker->next_seq, the start of the next page, is set. */
+    /* The oldest generation comes first, so the seqs ascend, as pick_seq requires. */
     for (uint32_t i = 0; err == OK && i < state.generations_count && picker->next_seq == 0; i++) {
         struct row_dedup row;
         err =
@@ -268,7 +265,7 @@ static enum err pick_by_scan(struct picker *picker, const struct msg_query *quer
     arena_init(&page_arena);
     enum err err = view_get_page(view, &page_query, &page_arena, &page, why);
 
-    /* Keep the matches. If the answer becomes full, add_message sets picker->next_seq to the seq to continue at. */
+    /* Keep the matches. */
     for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {
         const struct msg_message *message = &page.messages[i];
         const struct bytes *name = &message->body.client_msg_no;

@@ -43,8 +43,7 @@ static struct bytes channel_key(struct channel channel, struct buf *space)
     return buf_bytes(space);
 }
 
-/* Adds a channel to the candidates if it is selected, has no messages, and was created before the job began.
- * query->below_index is the Raft log index at which the job began. */
+/* Adds a channel to the candidates if it is selected, has no messages, and was created before the job began. */
 static enum err add_if_candidate(struct forget_planner *planner, struct channel channel, const struct row_channel *row,
                                  struct why *why)
 {
@@ -52,7 +51,6 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
 
     /* row->number contains the log index at which the channel was created, in the same bits as in a message id. */
     uint64_t created_index = message_id_log_index(row->number);
-    /* A channel is empty if all its seqs, 1 to last_seq, are deleted. */
     bool has_messages = row->deleted_count != row->last_seq;
     if (has_messages || created_index >= query->below_index)
         return OK;
@@ -203,9 +201,7 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
             continue;
         }
 
-        /* A command removes the user rows of candidate->users, a list that does not yet include selected_user. If the
-         * channel has too many users for one command (has_more_users), a later plan must find the channel again, and
-         * needs the row of selected_user for that. So add this user only to the channel's final command. */
+        /* Only the channel's final command may remove the row of selected_user. */
         if (candidate->selected_user.len > 0 && !candidate->has_more_users)
             add_user(planner->arena, candidate, candidate->selected_user);
         commands[ret->count++] = (struct command_forget){.channel = candidate->channel,
@@ -230,7 +226,6 @@ static enum err prepare_planner(struct forget_planner *planner, struct why *why)
     if (err != OK)
         return err;
 
-    /* Every plan reads the whole index of users, so make plans large: about PLANS_PER_SLOT of them cover the slot. */
     planner->channels_max = (uint32_t)MIN(MAX(state.channels / PLANS_PER_SLOT, PLAN_CHANNELS_MIN), PLAN_CHANNELS_MAX);
     return view_read_holds(view, planner->arena, &planner->holds, why);
 }

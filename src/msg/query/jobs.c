@@ -3,7 +3,7 @@
  * to be complete on all nodes. A slot can keep hundreds of thousands of jobs, so every query uses an index
  * (store/jobs.h), or reads a limited number of jobs.
  *
- * A job is *settled* when it is purged on all nodes, and confirmed by all consumers that can have its messages. */
+ * A job is *closed* when it is purged on all nodes, and confirmed by all consumers that can have its messages. */
 #include <stdlib.h>
 
 #include "base/map.h"
@@ -37,8 +37,6 @@ static enum err add_uncounted_deletes(struct job_lookup lookup, uint64_t cancel_
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_of_job = bytes_is_equal(record->origin.request_id, item->job);
 
-        /* Deletes that were under way when the job was cancelled follow closely. After OTHERS_AFTER_CANCEL_MAX
-         * unrelated records, assume that no more will come. */
         if (!is_of_job && record->log_index > cancel_index)
             others_after_cancel++;
 
@@ -67,7 +65,7 @@ static enum err add_uncounted_deletes(struct job_lookup lookup, uint64_t cancel_
     return err;
 }
 
-/* Copies the fields of a job's row to an item of an answer. The item borrows the row's strings. */
+/* The item borrows the row's strings. */
 static struct msg_delete_job item_from_row(uint32_t slot, const struct row_delete_job *row)
 {
     return (struct msg_delete_job){.slot = slot,
@@ -140,7 +138,6 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
 
 /* ---- recent proofs ---------------------------------------------------------------------------- */
 
-/* The state of ignore_recent_proofs. */
 struct old_proofs {
     const struct msg_awaited_query *query;
     uint64_t purged; /* the proofs that were passed cover the entries up to this log index */
@@ -168,8 +165,6 @@ static enum err ignore_recent_proofs(struct store *store, const struct store_sna
     for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
         uint64_t *purged = scope == PURGE_ERASURES ? &proven->erased : &proven->purged;
 
-        /* Visit the proofs above the floor, oldest first, until one is recent. old.purged is then the log index that
-         * the earlier proofs have reached, or the floor if there were none. */
         struct old_proofs old = {query, .purged = query->floor};
         err = store_visit_proofs(store, snapshot, query->slot, scope, query->floor + 1, stop_at_recent_proof, &old);
         if (old.has_recent)
@@ -224,11 +219,9 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
 
-        /* An ended job is normally removed when floor.requested passes its end. A job that still exists then is "old":
-         * it stays because it blocks a user, or waits for a legal hold to be lifted. */
+        /* An ended job outlives floor.requested only if it blocks a user, or waits for a legal hold to be lifted. */
         item.is_old = row->ended_index <= listing->floor.requested;
 
-        /* is_confirmed needs the job's channel, to tell which consumers the job concerns. */
         if (listing->describe_err == OK)
             listing->describe_err = find_recorded_channel(listing->lookup, &item);
         item.is_confirmed = is_confirmed(listing->query, &item);
@@ -322,7 +315,7 @@ static bool belongs_to_list(struct job_page_search *listing, const struct row_de
     case MSG_JOBS_UNAPPLIED:
         return !item.is_applied_everywhere && (is_running || is_finished);
     case MSG_JOBS_OPEN:
-        /* A job is open while it runs, may not have reached all slots (is_partial), or waits to be settled. */
+        /* A job is open while it runs, may not have reached all slots (is_partial), or is done but not yet closed. */
         return is_running || row->is_partial || (is_finished && !is_settled);
     case MSG_JOBS_AWAITED:
         /* The end counts, not the last change. A purged job changes again, for example when its user is unblocked. */
@@ -368,8 +361,7 @@ static enum err list_newest(struct job_page_search *listing)
     return skip_damage(listing, store_iter_done(iter));
 }
 
-/* A store_job_visitor: adds a job of an index to the candidates for the page, unless an earlier page has covered its
- * sort key. */
+/* Adds a job of an index to the candidates for the page, unless an earlier page has covered its sort key. */
 static bool add_candidate(void *arg, const struct job_entry *entry)
 {
     struct job_page_search *listing = arg;
@@ -405,9 +397,9 @@ static uint64_t settled_index(const struct job_page_search *listing, enum purge_
     return ret;
 }
 
-/* Like add_candidate, for the index of ended jobs, but skips the erasures that are settled. The caller begins its visit
- * where ordinary jobs are no longer settled. Erasures are purged sooner, so thousands of settled ones may follow, and
- * reading their rows would be wasted. entry->number is the job's changed_index. Always returns true, to continue. */
+/* Like add_candidate, for the index of ended jobs, but skips the erasures that are closed. The caller begins its visit
+ * where ordinary jobs are no longer closed. Erasures are purged sooner, so thousands of closed ones may follow, and
+ * reading their rows would be wasted. */
 static bool add_unless_settled_erasure(void *arg, const struct job_entry *entry)
 {
     bool is_settled = entry->erases && entry->number <= settled_index(arg, PURGE_ERASURES);
@@ -419,8 +411,7 @@ static bool add_unless_settled_erasure(void *arg, const struct job_entry *entry)
 static enum err find_candidates(struct job_page_search *listing)
 {
     enum msg_jobs_list list = listing->query->list;
-    /* Two lists have an index of their own: the jobs that a legal hold has stopped, and the partial jobs, which may not
-     * have reached all slots. */
+    /* Two lists have an index of their own. */
     if (list == MSG_JOBS_HELD)
         return add_candidates(listing, jobs_all_of(JOB_INDEX_HELD));
 
@@ -438,14 +429,12 @@ static enum err find_candidates(struct job_page_search *listing)
     if (err != OK)
         return err;
 
-    /* Add the ended jobs that may not be settled yet. All jobs that ended up to settled_index are settled, so begin
-     * after that log index. The callback also skips later erasures that are settled already. */
+    /* Add the ended jobs that may not be closed yet. */
     struct job_lookup lookup = listing->lookup;
     struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
     return store_visit_jobs(lookup.store, lookup.snapshot, lookup.slot, ended, add_unless_settled_erasure, listing);
 }
 
-/* The qsort comparator of struct page_candidate: the highest sort key comes first. */
 static int compare_highest_first(const void *a, const void *b)
 {
     const struct page_candidate *one = a, *other = b;
@@ -485,8 +474,7 @@ static enum err list_outstanding(struct job_page_search *listing)
     return err;
 }
 
-/* Fills one page of MSG_JOBS_AWAITED. A job is *awaited* while a client may still want its result: the job runs, or its
- * purge is not proven yet, or was proven only recently. */
+/* Fills one page of MSG_JOBS_AWAITED. */
 static enum err list_awaited(struct job_page_search *listing)
 {
     struct job_lookup lookup = listing->lookup;
@@ -533,7 +521,7 @@ enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *quer
     if (err == OK)
         err = list_jobs(&listing);
     if (err == OK)
-        err = skip_damage(&listing, listing.describe_err); /* describe_job leaves its errors here */
+        err = skip_damage(&listing, listing.describe_err);
     store_snapshot_free(msg->store, snapshot);
 
     if (err != OK)
@@ -552,8 +540,7 @@ struct blocked_users_page {
     bool more;
 };
 
-/* The store_job_visitor of msg_list_blocks: adds the user that a job blocks to the page. The index is sorted by
- * user. */
+/* Adds the user that a job blocks to the page. The index is sorted by user. */
 static bool add_blocked_user(void *arg, const struct job_entry *entry)
 {
     struct blocked_users_page *page = arg;
@@ -593,8 +580,6 @@ struct ended_walk {
     enum err err;
 };
 
-/* The store_job_visitor of walk_ended: reads the row of the job that an index entry names, and passes it to
- * walk->visit. */
 static bool read_and_visit_ended(void *arg, const struct job_entry *entry)
 {
     struct ended_walk *walk = arg;
@@ -663,8 +648,6 @@ struct unpurged_job {
     enum purge_scope scope; /* of that job */
 };
 
-/* The visitor of find_unpurged_job: stops at the first job that is not purged on all nodes, and stores its
- * changed_index (entry->number) and its purge scope in *search. Gives up after search->max_index. */
 static bool stop_at_unpurged(void *arg, const struct job_entry *entry)
 {
     struct unpurged_job *search = arg;
@@ -701,8 +684,7 @@ struct kept_job {
     uint64_t found_index;
 };
 
-/* The visitor of msg_find_kept_job: stops at the first ended job that another slot may still need, and stores its
- * changed_index (entry->number) in search->found_index. */
+/* Stops at the first ended job that another slot may still need. */
 static bool stop_at_kept(void *arg, const struct job_entry *entry)
 {
     struct kept_job *search = arg;
@@ -768,8 +750,6 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     struct msg_proven proven = {0};
     enum err err = slot_read_proven(msg->store, /* snapshot */ NULL, query->slot, &proven, /* why */ NULL);
 
-    /* `proven` has the log indexes up to which all nodes have purged. After a purge, a client needs time to fetch its
-     * certificate. So search with proven_long_ago, in which recently proven purges count as not yet done. */
     struct msg_proven proven_long_ago = proven;
     if (err == OK)
         err = ignore_recent_proofs(msg->store, /* snapshot */ NULL, query, &proven_long_ago);
@@ -804,8 +784,6 @@ struct first_unproven {
     uint64_t proven_index;         /* input: the search begins above this log index */
 };
 
-/* The visitor of find_first_unproven: notes the first ended job that has changed above first->proven_index, and
- * stops. */
 static bool stop_at_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_unproven *first = arg;
@@ -828,7 +806,7 @@ static enum err find_first_unproven(struct job_lookup lookup, struct floor floor
     if (proven_index == UINT64_MAX)
         return OK; /* no entry is above it, and the + 1 below would overflow */
 
-    /* First look at the ended jobs. If one has changed above proven_index, stop_at_first_job sets ret->index. */
+    /* First look at the ended jobs. */
     enum err err = walk_ended((struct ended_walk){lookup, stop_at_first_job, .arg = ret}, proven_index);
     if (err != OK)
         return err;
@@ -839,7 +817,7 @@ static enum err find_first_unproven(struct job_lookup lookup, struct floor floor
     struct store_iter *iter =
         store_iter_delete_log(lookup.store, lookup.snapshot, lookup.slot, /* channel */ NULL, first_index, last_index);
     if (store_iter_next(iter))
-        ret->index = store_iter_number(iter); /* the record's log index */
+        ret->index = store_iter_number(iter);
     return store_iter_done(iter);
 }
 

@@ -57,7 +57,6 @@ static void next_deleted_range(struct pager *pager)
     }
 }
 
-/* Appends a range to the page's list of deleted seqs, unless it is empty. */
 static void list_deleted_unless_empty(struct pager *pager, struct range range)
 {
     if (range.start > range.end)
@@ -151,7 +150,7 @@ static enum err seek_message(struct pager *pager, struct why *why)
         pager->messages_iter =
             store_iter_messages(view->store, view->snapshot, view->slot, view->channel, pager->at, pager->to,
                                 /* descending */ false);
-    else if (pager->must_seek) /* after a long deleted range, seeking is faster than stepping */
+    else if (pager->must_seek)
         store_iter_seek(pager->messages_iter, pager->at);
     pager->must_seek = false;
 
@@ -357,9 +356,8 @@ static enum err find_descending_end(struct pager *pager, uint64_t *ret_low_seq, 
     return close_iterators(pager, OK, why);
 }
 
-/* Fills a page with the newest messages of the window. Reading forwards is faster, so this finds the lowest seq of the
- * page and tries to read upwards from there. On return, pager->descending tells in which order the messages were
- * collected; the caller must put them in the order that it needs. */
+/* Fills a page with the newest messages of the window. On return, pager->descending tells in which order the messages
+ * were collected; the caller must put them in the order that it needs. */
 static enum err collect_newest_page(struct pager *pager, struct why *why)
 {
     uint64_t low_seq = 1, next_page_seq = 0;
@@ -512,7 +510,6 @@ static void list_damaged_tail(const struct msg_page_query *query, struct arena *
 enum err view_get_page(struct view *view, const struct msg_page_query *query, struct arena *arena, struct msg_page *ret,
                        struct why *why)
 {
-    /* In the query, 0 stands for a default: one message, no bound on the seqs, and MSG_PAGE_MAX_BYTES. */
     uint32_t limit = query->limit == 0 ? 1 : MIN(query->limit, (uint32_t)MSG_PAGE_MAX_MESSAGES);
     struct pager pager = {
         .view = view,
@@ -566,9 +563,6 @@ enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struc
     if (err != OK)
         return err;
 
-    /* If the channel's last message is unreadable and query->lists_damaged is set, this sets has_damaged_tail instead
-     * of failing. The page is then read from the messages before the damage, and list_damaged_tail reports the
-     * damage. */
     err = move_to_channel(&view, msg, query, &has_damaged_tail, why);
     if (err == OK)
         err = view_get_page(&view, query, arena, ret, why);

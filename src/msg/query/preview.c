@@ -37,7 +37,6 @@ static enum err add_range(struct preview *preview, uint64_t start, uint64_t end,
     return OK;
 }
 
-/* Selects all messages except the newest `keep`. */
 static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why *why)
 {
     struct view *view = preview->view;
@@ -54,7 +53,6 @@ static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why 
     return add_range(preview, view->first_seq, first_kept_seq - 1, /* clamp */ false, why);
 }
 
-/* Selects the messages that are older than before_ms. */
 static enum err resolve_before(struct preview *preview, uint64_t before_ms, struct why *why)
 {
     struct view *view = preview->view;
@@ -68,7 +66,6 @@ static enum err resolve_before(struct preview *preview, uint64_t before_ms, stru
     return add_range(preview, view->first_seq, seq, /* clamp */ false, why);
 }
 
-/* Replaces the preview's ranges with those that the request lists. */
 static enum err replace_with_listed_ranges(struct preview *preview, const struct msg_delete_request *request,
                                            struct why *why)
 {
@@ -120,8 +117,7 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_count
         return err;
     }
 
-    /* The requested and the deleted ranges both ascend, so one pass adds up their overlaps. deleted_ranges_advance_to
-     * moves deleted_ranges.current to the first deleted range that ends at or after the given seq. */
+    /* The requested and the deleted ranges both ascend, so one pass adds up their overlaps. */
     struct deleted_ranges deleted_ranges; /* an iterator */
     open_deleted_ranges(preview, &deleted_ranges);
     *ret_count = 0;
@@ -152,8 +148,7 @@ static enum err find_first_remaining(const struct preview *preview, uint64_t *re
         open_deleted_ranges(preview, &deleted_ranges);
 
     /* Move past each range of the preview that covers first_remaining_seq, and past any already deleted range that
-     * follows. If the preview has 1-3 and 7-8, and 4-6 are deleted already, it moves from 1 to 4, 7 and 9.
-     * deleted_ranges_has leaves the range that it finds in deleted_ranges.current. */
+     * follows. If the preview has 1-3 and 7-8, and 4-6 are deleted already, it moves from 1 to 4, 7 and 9. */
     for (uint32_t i = 0;
          first_remaining_seq != 0 && i < preview->count && preview->ranges[i].start <= first_remaining_seq; i++) {
         if (preview->ranges[i].end >= first_remaining_seq)
@@ -230,8 +225,6 @@ static enum err find_demand_and_final_ranges(struct preview *preview, const stru
         return err;
     *ret = demand_of_keep_or_before(preview->view, request, seq_before_kept);
 
-    /* With has_plan, the client has sent back the ranges that it saw in an earlier preview. Delete exactly those, even
-     * if the request would select others by now. */
     if (request->has_plan)
         return replace_with_listed_ranges(preview, request, why);
     if (!request->erase)
@@ -253,8 +246,7 @@ static enum err find_demand_of_forgotten(const struct view *view, const struct m
     enum err err = forget_find(view->store, view->snapshot, view->slot, view->channel, &forgotten, why);
     const struct delete_demand demand = demand_of(request, forgotten.last_seq);
 
-    /* forgotten_sealed returns a copy whose seal includes the demand. If the channel was never forgotten,
-     * forgotten.last_seq is 0, so the demand is empty. */
+    /* If the channel was never forgotten, forgotten.last_seq is 0, so the demand is empty. */
     if (err == OK && !forgotten_is_equal(forgotten, forgotten_sealed(forgotten, demand)))
         *ret = demand;
     return err;
@@ -274,7 +266,7 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     if (err == OK)
         err = find_first_remaining(preview, &ret->first_seq, why);
 
-    ret->logged = true; /* the delete would write a delete record */
+    ret->logged = true;
     ret->ranges = preview->ranges;
     ret->ranges_count = preview->count;
     ret->start_seq = preview->ranges[0].start;
@@ -313,7 +305,7 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
     if (err == OK && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
         err = find_demand_and_final_ranges(&preview, request, &demand, why);
 
-    if (err == ERR_END_BEYOND_LAST) { /* a range ends after the channel's last seq: refuse the delete */
+    if (err == ERR_END_BEYOND_LAST) {
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
         /* A refused request has no demand, except in a forgotten channel (below). */
         demand = (struct delete_demand){0};
@@ -322,9 +314,8 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
         err = fill_result(&preview, ret, why);
     }
 
-    /* A channel with last_seq 0 may be a forgotten one, whose old messages an undo could bring back. The demand must
-     * then keep the undo from restoring what this request asks to delete. This applies even to a request that was
-     * refused just above, because its ranges may mean those old messages. */
+    /* A channel with last_seq 0 may be a forgotten one. Its seal must cover even a request that was refused just above,
+     * because its ranges may mean those old messages. */
     if (err == OK && view->last_seq == 0)
         err = find_demand_of_forgotten(view, request, &demand, why);
     ret->demand = demand;

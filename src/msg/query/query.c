@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The entry point for queries of stored messages, channels and deletes: msg_ask passes a struct msg_query to the
- * function for its kind. This file also has msg_visit_changed, which tells other modules which channels have changed
- * recently (msg/recent.h). */
+/* msg_ask, which passes a struct msg_query to the function for its kind, and msg_visit_changed. */
 #include "msg/apply/state.h"
 #include "msg/jobs.h"
 
@@ -11,8 +9,6 @@ struct change_listener {
     void *arg;
 };
 
-/* The recent_visitor of msg_visit_changed: passes each change on to the caller's callback, and never stops the
- * visit. */
 static bool report_change(void *arg, const struct recent_change *change)
 {
     const struct change_listener *listener = arg;
@@ -68,7 +64,6 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
         ret->applied_index = ret->deletes.applied_index;
         return err;
     case MSG_QUERY_DELETE:
-        /* The answer has the delete's record and its proof. */
         err = msg_get_delete(msg, query->slot, /* log_index */ query->number, arena, &ret->record, why);
         if (err != OK)
             return err;

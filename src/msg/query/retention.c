@@ -86,7 +86,6 @@ static bool deletes_something(const struct limits_plan *plan)
     return plan->view->first_seq != 0 && plan->through_seq >= plan->view->first_seq;
 }
 
-/* Plans the delete for the limit max_messages. */
 static enum err plan_max_messages(struct limits_plan *plan, struct why *why)
 {
     uint64_t oldest_kept_seq;
@@ -175,8 +174,8 @@ static bool deleted_range_is_next(const struct breaks *breaks)
     return !breaks->has_edit || store_iter_number(breaks->deleted_ranges) < store_iter_number(breaks->edits);
 }
 
-/* Advances to the channel's next break, and describes it in *breaks: its seqs, its current size, and the running totals
- * before it and at its end. Returns ERR_NOT_FOUND if there are no more breaks. */
+/* Advances to the channel's next break, and describes it in *breaks. Returns ERR_NOT_FOUND if there are no more
+ * breaks. */
 static enum err next_break(struct view *view, struct breaks *breaks)
 {
     if (deleted_range_is_next(breaks)) {
@@ -233,7 +232,7 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
     enum err err = OK;
     *ret_seq = 0;
     while (*ret_seq == 0) {
-        err = next_break(view, &breaks); /* the fields of `breaks` now describe that one break */
+        err = next_break(view, &breaks);
         if (err != OK)
             break;
 
@@ -271,13 +270,12 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
         return OK;
 
     /* The seq is inside the current run. If that is too small, the totals are inconsistent: delete nothing, and leave
-     * it to the consistency check (check.c) to report that. */
+     * it to check.c to report that. */
     if (run_start > run_end || total_after_run - total_before_run < bytes_to_free)
         return OK;
     return find_in_run(view, run_start, run_end, total_before_run, bytes_to_free, ret_seq, why);
 }
 
-/* Plans the delete for the limit max_bytes. */
 static enum err plan_max_bytes(struct limits_plan *plan, struct why *why)
 {
     uint64_t bytes = visible_bytes(plan->view), through_seq = 0;
@@ -307,9 +305,8 @@ static bool is_idle(struct limits_plan *plan)
     if (!plan->protects_imports)
         return true;
 
-    /* An import adds messages with old timestamps, so a channel can look idle while its import is still running. An
-     * import also advances the channel's created_ms to the current time. So the channel is idle only if created_ms is
-     * old too: by MSG_IMPORT_MS, or by max_idle if that is shorter. */
+    /* An import advances created_ms (extend_idle_protection in apply/append.c). So the channel is idle only if that is
+     * old too. */
     return is_due_or_schedule(plan->now_ms, plan->view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms);
 }
 
@@ -410,12 +407,9 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
         struct command *command =
             add_delete(checker, result, &(struct range){view->first_seq, plan.through_seq}, /* count */ 1, plan.reason);
 
-        /* The channel or its limits may change before the delete is applied. planned_for records what the plan has
-         * assumed, and the flag makes the delete do nothing if that no longer holds. */
         command->flags = COMMAND_PLANNED;
         command->delete_.planned_for = plan.planned_for;
 
-        /* A large delete may be applied only in part, so check again at once. */
         if (plan.through_seq - view->first_seq >= WHOLE_DELETE_SEQS)
             result->due.due_ms = 0;
     }
@@ -505,9 +499,8 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     struct ttl_walk walk = {.checker = checker, .due = &result->due, .why = why};
     uint64_t from_ms = result->due.ttl_from_ms;
 
-    /* Walk over the channel's ttl rows, earliest expiry first. ttl_from_ms is the earliest expiry known from before, so
-     * the walk begins there. check_ttl_row computes the new value as a minimum, which must start at MSG_NEVER. If the
-     * walk fails, keep the old value. */
+    /* ttl_from_ms is the earliest expiry known from before, so the walk begins there. check_ttl_row computes the new
+     * value as a minimum, which must start at MSG_NEVER. If the walk fails, keep the old value. */
     result->due.ttl_from_ms = MSG_NEVER;
     ranges_init(&walk.expired_seqs);
     enum err err =
@@ -516,14 +509,12 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     if (err != OK)
         result->due.ttl_from_ms = from_ms;
 
-    /* Deleting is put off so that one command covers many messages. check_ttl_row sets must_delete_now when a message
-     * is past its grace period, or the walk has reached its limit of rows. Even after an error, the messages collected
-     * so far have expired and can be deleted. */
+    /* Even after an error, the messages collected so far have expired and can be deleted. */
     if (walk.must_delete_now && walk.expired_seqs.count > 0)
         add_delete(checker, result, walk.expired_seqs.items, walk.expired_seqs.count, DELETE_REASON_TTL);
 
-    /* One command does a limited amount of work. With more than WHOLE_DELETE_RANGES ranges of seqs, it may leave some
-     * messages undeleted. So check the channel again at once: ttl_from_ms serves as a due time in the past. */
+    /* The command may leave some messages, so check the channel again at once: ttl_from_ms serves as a due time in the
+     * past. */
     if (walk.must_delete_now && walk.expired_seqs.count > WHOLE_DELETE_RANGES)
         result->due.due_ms = MIN(result->due.due_ms, result->due.ttl_from_ms);
     ranges_done(&walk.expired_seqs);
@@ -625,8 +616,8 @@ static enum err scan_channels(struct checker *checker, struct why *why)
     struct msg_expired *ret = checker->ret;
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot, CHANNEL_TYPE_ANY, BYTES_NONE,
                                                   checker->query->after);
-    store_iter_skip_damaged(iter);       /* store_iter_done still reports the damage */
-    struct ttl_lookahead next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
+    store_iter_skip_damaged(iter);
+    struct ttl_lookahead next_with_ttls;
     find_next_channel_with_ttls(view, checker->query->after, checker->arena, &next_with_ttls);
 
     enum err err = OK;
@@ -790,8 +781,7 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     count->previous_expires_ms = row->expires_ms;
 
     /* Leave out a message up to through_seq: the channel's limits delete it anyway, so it was counted before. Also
-     * leave out a message that is deleted already. last_deleted_range caches the last deleted range that was found,
-     * which can save a search in the store. */
+     * leave out a message that is deleted already. */
     bool is_excluded = row->seq <= count->through_seq ||
                        (row->seq >= count->last_deleted_range.start && row->seq <= count->last_deleted_range.end);
     if (!is_excluded)
@@ -869,7 +859,7 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     struct bytes prefix = filter->channel_id.len > 0 ? filter->channel_id : filter->channel_prefix;
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot,
                                                   type_filter_get(filter->channel_type), prefix, lift->query->after);
-    struct ttl_lookahead next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
+    struct ttl_lookahead next_with_ttls;
     find_next_channel_with_ttls(view, lift->query->after, lift->arena, &next_with_ttls);
 
     enum err err = OK;
@@ -892,9 +882,7 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     return err;
 }
 
-/* Counts the messages that would be deleted if the legal hold named query->hold_to_lift were removed. One query counts
- * only a part of the slot. It returns the position where it stopped in ret->next (a channel) and ret->ttl_sort_key (a
- * sort key in that channel's ttl rows). The next query passes these as query->after and query->ttl_sort_key. */
+/* Counts the messages that would be deleted if the legal hold named query->hold_to_lift were removed. */
 static enum err count_lifted(struct view *view, const struct msg_rules_query *query, struct arena *arena,
                              struct msg_rules *ret, struct why *why)
 {

@@ -16,7 +16,6 @@ enum { ROWS_DEFAULT = 2000 };
 /* An open iterator takes tens of kilobytes. So only this many users keep theirs; the others open one for each row. */
 enum { OPEN_USERS_MAX = 16 };
 
-/* The state of one query. */
 struct selected_search {
     const struct msg_selection_query *query;
     struct store *store;                   /* borrowed */
@@ -53,8 +52,7 @@ static enum err close_iter_allowing_damage(const struct selected_search *walk, s
     return is_skipped ? OK : err;
 }
 
-/* Whether the query has reached its limit on examined rows, selected messages or bytes. In the query, 0 means the
- * default, or for `limit` no limit. */
+/* Whether the query has reached its limit on examined rows, selected messages or bytes. */
 static bool has_reached_limit(const struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
@@ -93,8 +91,7 @@ static bool add_seq_to_ranges(struct selected_search *walk, struct msg_selected_
 }
 
 /* Counts a selected message in the channel's answer. Depending on query->wants, also adds its seq to the ranges of seqs
- * to delete, or copies the whole message. Returns false, and adds nothing, if the seq would need more ranges than one
- * delete command can have. */
+ * to delete, or copies the whole message. Returns false, and adds nothing, if the ranges are full. */
 static bool add_message(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq,
                         const struct row_message *row)
 {
@@ -165,7 +162,6 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     walk->ranges = NULL;
     walk->messages_capacity = walk->ranges_capacity = 0;
 
-    /* The deleted ranges only save time: they let the iterator jump over seqs that have no messages. */
     struct deleted_ranges deleted_ranges;
     enum err err = open_deleted_ranges(walk, name, seq, &deleted_ranges);
     if (err != OK)
@@ -174,7 +170,6 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     struct store_iter *iter =
         skip_damage_if_query_asks(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq,
                                                             MSG_SEQ_MAX, /* descending */ false));
-    /* Each step moves iter to the next message that exists, and sets seq to the seq after it. */
     while (deleted_ranges_next_message(&deleted_ranges, iter, &seq)) {
         const struct row_message *row = store_iter_message(iter);
         if (is_too_new(walk->query, row))
@@ -238,7 +233,6 @@ static enum err visit_channel(struct selected_search *walk, struct channel chann
         else
             err = walk_messages(walk, channel, first_seq);
 
-        /* The dry run of a delete job reports how many empty channels a legal hold would keep it from removing. */
         if (err == OK)
             err = count_if_held_and_empty(walk, channel);
     }
@@ -413,7 +407,6 @@ enum err view_list_selected(const struct view *view, const struct msg_selection_
                                                    .lists_channels_only = true});
 }
 
-/* The store_job_visitor of read_is_blocked. It is called only for a job that blocks the user, and one is enough. */
 static bool set_blocked(void *selected, const struct job_entry *entry)
 {
     (void)entry;
@@ -444,7 +437,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     if (err == OK)
         err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL); /* for legal holds */
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
-        err = read_is_blocked(&walk); /* if exactly one user is selected: is that user forbidden to send? */
+        err = read_is_blocked(&walk);
     if (err == OK)
         err = walk_channels(&walk);
     store_snapshot_free(msg->store, snapshot);

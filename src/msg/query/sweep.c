@@ -2,7 +2,7 @@
 /* The sweep (msg/sweep.h): builds the DROP_SENDERS commands for the users who have no message left in a channel.
  * sweep_window.c loads the user rows, and each channel passes three stages:
  *
- * 1. Choose the candidates: the rows that a command could mark or remove. Most rows are settled without reading any
+ * 1. Choose the candidates: the rows that a command could mark or remove. Most rows are decided without reading any
  *    other message than the user's first one.
  * 2. Read the channel's messages, and rule out each candidate who has sent one. Stop early if no candidate is left.
  * 3. Put the remaining candidates into commands. Before each command, read any messages that have arrived meanwhile.
@@ -143,8 +143,7 @@ static enum err choose_candidates(struct step *step)
     for (; err == OK && step->work < STEP_WORK && window_has_row_of_channel(sweep); step->work++) {
         struct window_row *sender = window_pop(&sweep->window);
 
-        /* An idle row can be removed if it was marked at or before the log index removable_index. Finding that index
-         * costs a read, so do it only once, at the first idle row. */
+        /* Finding removable_index costs a read, so do it only once, at the first idle row. */
         if (sender->row.is_idle && !has_removable_index) {
             err = senders_find_removable(view_rows(&step->view), &step->state, &removable_index);
             has_removable_index = true;
@@ -171,7 +170,7 @@ static enum err strike_out_seen_senders(struct step *step, bool *ret_is_at_end)
 {
     struct swept_channel *channel = &step->sweep->current;
     const struct view *view = &step->view;
-    struct deleted_ranges deleted; /* lets the iterator jump over deleted seqs */
+    struct deleted_ranges deleted;
     deleted_ranges_open(&deleted, view_rows(view), (struct range){channel->next_seq, MSG_SEQ_MAX});
     struct store_iter *iter = store_iter_messages(view->store, view->snapshot, view->slot, view->channel,
                                                   channel->next_seq, MSG_SEQ_MAX, /* descending */ false);
@@ -311,7 +310,6 @@ static enum err examine_window(struct step *step)
             begin_channel(channel, window_peek(&sweep->window)->channel);
         }
 
-        /* Run the three stages. examine_channel may also decide to leave the channel out. */
         enum err err = channel->is_left_out ? OK : examine_channel(step);
 
         /* Unreadable data could be a message of any candidate. So leave the channel out, report the damage, and
@@ -325,8 +323,7 @@ static enum err examine_window(struct step *step)
     return OK;
 }
 
-/* Does one step of the sweep: examines channels whose user rows are already in memory. The step reads from a new
- * snapshot of the store, which is closed again before this function returns. */
+/* Does one step of the sweep: examines channels whose user rows are already in memory. */
 static enum err examine_in_snapshot(struct msg_sweep *sweep, struct msg_swept *ret)
 {
     struct step step = {.sweep = sweep, .ret = ret};
@@ -356,7 +353,6 @@ enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct w
      * command. */
     sweep->current.unconfirmed_count = 0;
 
-    /* A step either examines the user rows in the window, or reads more of them to fill it. */
     enum err err = sweep->window.is_filled ? examine_in_snapshot(sweep, ret)
                                            : window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK);
     return err == OK ? OK : why_set(why, err, "cannot read the senders of slot %u", sweep->slot);

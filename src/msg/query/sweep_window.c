@@ -3,9 +3,9 @@
  *
  * The index is sorted by user, but the sweep needs the rows channel by channel.
  *
- * So the whole index is read several times. Each read (a *pass*) keeps only a limited number of rows (a *window*). Rows
- * are compared by channel, and then by user. With room for 1000 rows, the first pass keeps the lowest 1000 rows, the
- * second pass the next 1000, and so on.
+ * So the whole index is read several times. Each pass over it keeps only a limited number of rows, a *window*. Rows are
+ * compared by channel, and then by user. With room for 1000 rows, the first pass keeps the lowest 1000 rows, the second
+ * pass the next 1000, and so on.
  *
  * The window is a heap with the highest row on top. That row is dropped when the window is full and a lower row is
  * found. After the pass, the heap returns the rows in descending order. */
@@ -33,7 +33,6 @@ static struct window_row *copy_row(const struct window_row *row)
     return copy;
 }
 
-/* Replaces the row in *pointer, which may be NULL, with a copy of `row`. */
 static void replace_with_copy(struct window_row **pointer, const struct window_row *row)
 {
     free(*pointer);
@@ -143,8 +142,7 @@ bool window_advance(struct sweep_window *window)
     if (!window->needs_another_window)
         return false;
 
-    /* Each window costs a read of the whole index, which has read_count rows. If the index is large, enlarge the window
-     * so that about PASSES windows cover it. UINT32_MAX / 4 keeps heap positions from overflowing. */
+    /* UINT32_MAX / 4 keeps heap positions from overflowing. */
     window->rows_max = (uint32_t)MIN(MAX(window->read_count / PASSES, window->rows_max), UINT32_MAX / 4);
     free(window->last_read);
     window->last_read = NULL;
