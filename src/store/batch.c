@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects changes to the store in a batch, and writes them together. The store_put_* and store_remove_* functions
- * encode rows (layout.c, record.c) into a batch, and the store_write* functions pass the batch to the engine and the
- * Raft log.
+/* Encodes rows into batches, and writes these to the engine and the Raft log.
  *
  * A record_*_encode function leaves the encoded value in batch->value, from where store_batch_put takes it. */
 #include <stdlib.h>
@@ -110,15 +108,13 @@ void store_put_applied(struct store_batch *batch, uint32_t slot, const struct ro
     record_applied_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_SLOTS, &key);
 
-    /* store_write copies the position to store->applied once the batch is written. */
     batch->applied =
         alloc_grow(batch->applied, batch->applied_count, &batch->applied_capacity, sizeof(*batch->applied));
     batch->applied[batch->applied_count++] = (struct applied){slot, *row};
 }
 
 /* ---- writing ------------------------------------------------------------------------------------ */
-/* Counts the range tombstones of a written batch. When TOMBSTONES_MAX have accumulated, starts a flush, which moves
- * them from memory to a file: each one in memory makes reads slower. */
+/* Counts the range tombstones of a written batch. When TOMBSTONES_MAX have accumulated, starts a flush. */
 static void flush_if_many_tombstones(struct store *store, const struct store_batch *batch)
 {
     if (batch->tombstones == 0)
@@ -162,8 +158,7 @@ static enum err write_rows(struct store *store, struct store_batch *batch, bool 
     atomic_fetch_add(&store->unflushed_bytes, batch->bytes);
     flush_if_many_tombstones(store, batch);
 
-    /* The next start must notice if the disk has lost synced rows. So record the number of the engine's last synced
-     * batch in the promise file. The next start checks that the engine has that batch. store->promise is NULL only
+    /* The next start checks that the engine still has the batch that is recorded here. store->promise is NULL only
      * while store_open replaces a lost promise file. */
     if (!sync || store->promise == NULL)
         return OK;
@@ -227,7 +222,7 @@ void store_put_edit(struct store_batch *batch, uint32_t slot, struct channel cha
                     const struct row_edit *row)
 {
     struct store_key key;
-    assert(row->log_index != 0); /* 0 means that the message was not edited */
+    assert(row->log_index != 0);
     key_edit(&key, slot, channel, seq);
     record_edit_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_INDEXES, &key);
@@ -403,7 +398,6 @@ void store_remove_slot_state(struct store_batch *batch, uint32_t slot)
     for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++)
         store_batch_remove_range(batch, family, &start, &end);
 
-    /* Remove the slot values that all replicas share. Putting an empty value removes the row. */
     for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++)
         store_put_slot_value(batch, slot, store_replicated_keys[i], BYTES_NONE);
 }

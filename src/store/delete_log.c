@@ -7,8 +7,8 @@
  * n has 2^n seqs, and starts at a multiple of 2^n. A seq is in one block of each level, so a search needs at most
  * one seek per level. A range of one seq has one row, and a range of n seqs has about log2(n).
  *
- * A note (record_is_note) deletes no seq, and has no blocks. It has one row in the second index under a hash of the
- * request, so that a repetition of the request finds it. */
+ * A note deletes no seq, and has no blocks. It has one row in the second index under a hash of the request, so that a
+ * repetition of the request finds it. */
 #include "store/internal.h"
 
 /* LEVEL_MAX is the level of the largest blocks. LEVEL_OF_NOTES takes the place of the level in the row of a note. */
@@ -76,7 +76,6 @@ static uint64_t visit_seq_index_rows(struct store_batch *batch, uint32_t slot, c
     if (is_forgotten)
         return 0;
 
-    /* A note has a single row. Its key has LEVEL_OF_NOTES and the hash in place of a block's level and start. */
     if (record_is_note(row)) {
         if (visit != NULL) {
             struct store_key key;
@@ -143,7 +142,7 @@ void store_put_delete_record(struct store_batch *batch, uint32_t slot, const str
     struct store_key key;
     key_delete_record(&key, slot, row->log_index);
     record_delete_record_encode(&batch->value, key_bytes(&key), row);
-    store_batch_put(batch, STORE_DELETE_LOG, &key); /* with batch->value */
+    store_batch_put(batch, STORE_DELETE_LOG, &key);
 
     key_delete_index(&key, slot, row->channel, row->log_index);
     put_index_row(batch, STORE_DELETE_LOG, &key);
@@ -246,7 +245,7 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
      * one block per level: for seq 5, at 5, 4-5, 4-7, 0-7, and so on.
      *
      * Stop early at a record that overlaps no earlier delete, because no earlier record can then contain seq. */
-    uint64_t earliest_index = UINT64_MAX; /* no record found yet */
+    uint64_t earliest_index = UINT64_MAX;
     bool overlaps_no_earlier = false;
     enum err err = OK;
     for (uint8_t level = 0; err == OK && !overlaps_no_earlier && level <= LEVEL_MAX; level++) {

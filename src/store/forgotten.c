@@ -13,8 +13,6 @@ struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudon
         encoded[i] = (uint8_t)(key >> 8 * i);
     struct hash128 hash = row_dedup_id(channel, bytes_of(encoded, sizeof(encoded)), BYTES_NONE);
 
-    /* A pseudonym has the form of a channel, so that it fits into the keys of rows. Its type is 0. Its id is the byte
-     * PSEUDONYM_MARK and then the hash in hex, without the terminating zero. */
     space->id[0] = PSEUDONYM_MARK;
     hash128_hex(hash, space->id + 1);
     return (struct channel){0, bytes_of(space->id, sizeof(space->id) - 1)};
@@ -27,7 +25,7 @@ struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_dema
     if (is_all_sealed || demands_nothing)
         return forgotten;
 
-    /* The seal covers the messages up to sealed_seq, and also those from before sealed_ms. Both limits only rise.
+    /* Both limits of the seal only rise.
      * - A demand without a time raises sealed_seq, but not beyond the end of the channel: "up to 90" seals 1-70 if the
      *   last seq was 70.
      * - A demand with a time raises only sealed_ms, because its seq would also seal messages after that time. The time
@@ -55,8 +53,7 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
         err = record_deleted_decode(key_bytes(&key), buf_bytes(&raw), &row);
     buf_done(&raw);
 
-    /* In an ordinary range, before_start.bytes and at_end.bytes count bytes of messages. A forgotten channel has none
-     * to count, so row_forgotten stores the seal in these two fields. If no row was found, `row` is still all zero. */
+    /* If no row was found, `row` is still all zero. */
     *ret = (struct forgotten){.last_seq = row.end, .sealed_seq = row.before_start.bytes, .sealed_ms = row.at_end.bytes};
     return err == ERR_NOT_FOUND ? OK : err;
 }

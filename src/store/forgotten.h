@@ -18,8 +18,8 @@ struct pseudonym {
     char id[1 + HASH128_HEX_SIZE];
 };
 
-/* Returns the pseudonym that replaces a channel's name once the channel is forgotten. The id of the result points into
- * *space. `key` is the slot's key for the hash, which is stored as STORE_SLOT_NAME_KEY. */
+/* The id of the result points into *space. `key` is the slot's key for the hash, which is stored as
+ * STORE_SLOT_NAME_KEY. */
 struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudonym *space);
 
 static inline bool channel_is_pseudonym(struct channel channel)

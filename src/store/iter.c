@@ -71,14 +71,14 @@ struct store_iter {
     } row;
     struct buf encoded_row, decode_memory; /* owned; for the current row, if it is a log entry or a delete record */
 
-    /* iter_new does not zero the members from here on. The keys are in [lower, upper). For KIND_CHANNELS, the ids
-     * must begin with `prefix`. */
+    /* The members from here on are large, so iter_new does not zero them. The keys are in [lower, upper). For
+     * KIND_CHANNELS, the ids must begin with `prefix`. */
     struct store_key lower, upper;
     struct bytes prefix;
     uint8_t prefix_data[CHANNEL_ID_MAX_BYTES];
 };
 
-/* Allocates an iterator without bounds. The key buffers, from `lower` on, are large, so they are not zeroed. */
+/* Allocates an iterator without bounds. */
 static struct store_iter *iter_new(struct store *store, enum kind kind)
 {
     struct store_iter *iter = alloc(sizeof(*iter));
@@ -112,7 +112,6 @@ struct store_iter *store_iter_entries(struct store *store, uint32_t slot, uint64
     struct store_iter *iter = iter_new(store, KIND_ENTRIES);
     iter->slot = slot;
 
-    /* The base is the position before the first entry of the log. */
     struct raftlog_bounds bounds = {0};
     if (store->log != NULL) /* a read-only store may have no log; the iteration is then empty */
         raftlog_get_bounds(store->log, slot, &bounds);
@@ -143,7 +142,6 @@ struct store_iter *store_iter_messages(struct store *store, const struct store_s
     return open_engine_iter(iter, snapshot, STORE_MESSAGES);
 }
 
-/* Sets the bounds to all keys of the slot, or of all slots. */
 static void set_slot_bounds(struct store_iter *iter, uint32_t slot)
 {
     if (slot == STORE_ALL_SLOTS) {
@@ -183,7 +181,6 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
         key_end_of_prefix(&iter->upper);
     }
 
-    /* Keep a copy of the prefix, so that the caller's memory need not outlive this call. */
     if (prefix.len > 0)
         memcpy(iter->prefix_data, prefix.data, prefix.len);
     iter->prefix = bytes_of(iter->prefix_data, prefix.len);
@@ -443,8 +440,7 @@ static void seek_deleted_range(struct store_iter *iter)
     seek_at_or_after(iter, iter->seek_seq);
 }
 
-/* Returns whether the current row is a long deleted range. Many removed rows can follow it, left by the ranges that
- * were merged into it, so a seek to its end is faster than a step. */
+/* Returns whether the current row is a long deleted range. */
 static bool is_long_deleted_range(const struct store_iter *iter)
 {
     return iter->kind == KIND_DELETED && iter->row.deleted.end - iter->row.deleted.start >= POINT_DELETES_MAX;
@@ -462,8 +458,7 @@ static void make_pending_seek(struct store_iter *iter)
 }
 
 /* Moves the engine's iterator from the current row to the next one in the direction of the iteration. Normally that is
- * a single step. The two seeks are shortcuts for an iteration over deleted ranges: a long range may have been merged
- * from many small ones, and a step would have to pass all their removed rows. */
+ * a single step. The two seeks are shortcuts over long deleted ranges. */
 static void step_to_next_row(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
@@ -484,11 +479,10 @@ static void step_to_next_row(struct store_iter *iter)
     }
 }
 
-/* Moves the engine's iterator to the row that store_iter_next is to return. */
 static void move_to_next_row(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
-    if (iter->has_pending_seek) /* from store_iter_seek or store_iter_deleted */
+    if (iter->has_pending_seek)
         make_pending_seek(iter);
     else if (!iter->is_started && iter->descending)
         ops->iter_last(iter->engine_iter);
@@ -684,8 +678,7 @@ bool store_iter_next(struct store_iter *iter)
         if (has_row)
             return true;
 
-        /* The rows have ended, or there was an error. Go on only after a damaged row, and only if the caller has asked
-         * for that. store_iter_done still reports the damage. */
+        /* The rows have ended, or there was an error. */
         if (iter->err != ERR_CORRUPT || !iter->skips_damaged)
             break;
         iter->has_skipped_damage = true;
@@ -790,7 +783,6 @@ enum err store_iter_done(struct store_iter *iter)
             err = close_err;
     }
 
-    /* Damaged rows are an error even if the caller has chosen to iterate past them (store_iter_skip_damaged). */
     if (err == OK && iter->has_skipped_damage)
         err = ERR_CORRUPT;
 

@@ -1,13 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores delete jobs, and maintains and reads their indexes (jobs.h). An *entry* is here a row of one of the indexes
- * (enum job_index).
- *
- * Jobs and their indexes share the key space STORE_USERS with the rows about users. */
+/* Stores delete jobs and their index entries, in the family STORE_USERS. */
 #include "store/jobs.h"
 
 #include "store/internal.h"
 
-/* Returns whether the job, in its present state, has an entry in this index. */
 static bool is_listed_in(const struct row_delete_job *row, enum job_index index)
 {
     switch (index) {
@@ -173,8 +169,7 @@ enum err store_visit_jobs(struct store *store, const struct store_snapshot *snap
     return err == OK ? close_err : err;
 }
 
-/* The jobs of a slot that store_purge_add_jobs has found. Up to SINGLE_JOBS_MAX jobs get a range of keys each. More
- * jobs share one. */
+/* The jobs of a slot that store_purge_add_jobs has found. */
 enum { SINGLE_JOBS_MAX = 16 };
 struct changed_jobs {
     uint64_t count;
@@ -182,7 +177,6 @@ struct changed_jobs {
     struct range span;                     /* the lowest and the highest log index */
 };
 
-/* The visitor of store_purge_add_jobs: adds each job to the struct changed_jobs in `arg`. */
 static bool collect_changed_job(void *arg, const struct job_entry *entry)
 {
     struct changed_jobs *jobs = arg;
@@ -193,7 +187,6 @@ static bool collect_changed_job(void *arg, const struct job_entry *entry)
     return true;
 }
 
-/* Adds the rows of the jobs with these log indexes to a purge. */
 static void add_rows_to_purge(struct store_purge *purge, uint32_t slot, struct range log_indexes)
 {
     struct store_key start, end;

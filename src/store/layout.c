@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds and parses the keys of rows (layout.h). README.md has a table of the formats. */
+/* Builds and parses the keys of rows. */
 #include "store/layout.h"
 
 #include <string.h>
@@ -43,7 +43,7 @@ static void add_bytes(struct store_key *key, struct bytes bytes)
     key->len += (uint32_t)bytes.len;
 }
 
-/* Appends a channel's name: its type, its id, and 0x00. No id contains 0x00, so no name is a prefix of another. */
+/* Appends a channel's name: its type, its id, and 0x00. */
 static void add_channel(struct store_key *key, struct channel channel)
 {
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);

@@ -10,7 +10,6 @@
 #include "store/rocks.h"
 #include "sys/file.h"
 
-/* Returns whether the file `name` is a table that is not one of the live `tables`. */
 static bool is_unused_table(const rocksdb_livefiles_t *tables, const char *name)
 {
     const char *dot = strrchr(name, '.');
@@ -24,7 +23,6 @@ static bool is_unused_table(const rocksdb_livefiles_t *tables, const char *name)
     return true;
 }
 
-/* Removes the tables in the directory of the database that are not live. */
 static enum err remove_unused_tables(struct rocks *rocks, struct why *why)
 {
     struct file_names names = {0};

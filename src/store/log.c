@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The store's functions for the Raft log. The store has two parts: the log files (src/raftlog) hold the entries and
- * hard states, and the database holds the rows that result from applying the entries, and the Raft configurations.
+/* The store's functions for the Raft log. The log files (src/raftlog) hold the entries and hard states, but the Raft
+ * configurations are rows.
  *
  * After a crash the database can be behind the log, and the missing entries are applied again. It can also be ahead,
  * because the rows of an install become durable before the log is reset. So at startup, reconcile_log adjusts each
@@ -57,7 +57,7 @@ void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_s
 {
     struct store_key key;
     key_slot_value(&key, slot, (uint8_t)which);
-    if (value.len == 0) { /* an empty value is stored as no row */
+    if (value.len == 0) {
         store_batch_remove(batch, STORE_SLOTS, &key);
         return;
     }
@@ -92,8 +92,7 @@ enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t *ret_base
     *ret_base_index = bounds.base;
     *ret_base_term = bounds.base_term;
 
-    /* Entries must be applied in order, so the usable log ends before the first lost entry above applied_index.
-     * lost_index is that entry's index, or 0 if all entries above applied_index are intact. */
+    /* Entries must be applied in order, so the usable log ends before the first lost entry above applied_index. */
     mutex_lock(&store->applied_lock);
     uint64_t applied_index = store->applied[slot].index;
     mutex_unlock(&store->applied_lock);
@@ -183,7 +182,6 @@ static enum err choose_repair(struct store *store, uint32_t slot, const struct r
         return OK;
     }
 
-    /* first_lost is 0 if no entry is lost. */
     uint64_t first_lost = raftlog_find_lost(store->log, slot, /* after */ 0);
     bool has_lost_applied = first_lost != 0 && first_lost <= applied->index;
 
@@ -213,7 +211,6 @@ static enum err reconcile_log(struct store *store, uint32_t slot, bool accepts_l
 
     raftlog_get_bounds(store->log, slot, &bounds);
 
-    /* The first lost entry after the applied position; 0: none. */
     uint64_t lost_index = raftlog_find_lost(store->log, slot, applied->index);
     if (lost_index != 0 && !accepts_loss)
         return why_set(why, ERR_LOG_TOO_SHORT,
@@ -241,9 +238,7 @@ static enum err reconcile_log(struct store *store, uint32_t slot, bool accepts_l
 }
 
 /* At startup, repairs each slot's log that disagrees with the slot's applied position, as it may after a crash. A
- * read-only store is repaired only in memory.
- *
- * The caller sets accepts_loss if other nodes have the data too, or if the store is read-only. */
+ * read-only store is repaired only in memory. */
 static enum err reconcile_logs(struct store *store, bool accepts_loss, bool is_read_only, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);

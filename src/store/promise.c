@@ -2,9 +2,9 @@
 /* Reads and writes the promise file, with which a starting node detects that its disk has lost acknowledged data.
  *
  * A Raft log that has lost its last writes still has valid checksums, and just looks shorter. But a node that forgets
- * acknowledged entries or its vote violates Raft. So this separate file stores each slot's promise: the term, the vote
- * and the highest acknowledged position. Each start compares the log with the promises. RocksDB's write-ahead log can
- * lose its end in the same way, so the file also has the number of the last batch that was synced to that log.
+ * acknowledged entries or its vote violates Raft. So this separate file stores each slot's promise. Each start compares
+ * the log with the promises. RocksDB's write-ahead log can lose its end in the same way, so the file also has the
+ * number of the last batch that was synced to that log.
  *
  * The file has a header, and one page for every 16 slots. A page has three copies in the file. Each copy holds one
  * numbered version of the page, called a record. A write always goes to the copy that has neither the newest nor
@@ -70,7 +70,6 @@ static uint32_t pages_of(uint32_t slot_count)
     return (slot_count + PAGE_SLOTS - 1) / PAGE_SLOTS;
 }
 
-/* Returns the offset in the file of one of a page's copies. */
 static uint64_t copy_offset(uint32_t page, uint32_t copy)
 {
     return HEAD_BYTES + ((uint64_t)page * COPIES + copy) * COPY_BYTES;
@@ -121,7 +120,7 @@ static uint64_t decode_record(struct bytes copy, uint64_t incarnation, uint32_t 
         return 0;
 
     uint64_t number = reader_le64(&reader);
-    if (number > RECORD_NUMBER_MAX) /* adding 1 at each write could make it wrap around to 0 */
+    if (number > RECORD_NUMBER_MAX)
         return 0;
 
     for (uint32_t i = 0; rows != NULL && i < PAGE_SLOTS; i++) {
@@ -184,7 +183,6 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
     return OK;
 }
 
-/* Checks that the file belongs to the data directory with this identity. */
 static enum err check_head(const struct promise_head *head, const struct store_identity *identity, struct why *why)
 {
     if (head->incarnation == identity->incarnation && head->slot_count == identity->slot_count)
@@ -241,7 +239,7 @@ static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation
     struct promise_cover cover;
     struct reader reader = reader_of(bytes_of(file.data + COVER_AT, COVER_BYTES + CRC_BYTES));
     cover.boot_id = reader_le64(&reader);
-    cover.file_offset = reader_le64(&reader); /* in the Raft log */
+    cover.file_offset = reader_le64(&reader);
     cover.was_behind = reader_u8(&reader) != 0;
 
     uint32_t crc = crc_with_incarnation(incarnation, bytes_of(file.data + COVER_AT, COVER_BYTES));
@@ -257,7 +255,7 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
 {
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, cover.boot_id);
-    buf_put_le64(&buf, cover.file_offset); /* in the Raft log */
+    buf_put_le64(&buf, cover.file_offset);
     buf_put_u8(&buf, cover.was_behind);
     buf_put_le32(&buf, crc_with_incarnation(promise->incarnation, buf_bytes(&buf)));
 
@@ -423,7 +421,6 @@ static enum err write_page(struct promise *promise, uint32_t page_index, struct 
 {
     struct page *page = &promise->pages[page_index];
 
-    /* Keep the newest record and the last synced one, so that a torn write damages neither. */
     uint8_t copy = 0;
     while (copy == page->newest_copy || copy == page->synced_copy)
         copy++;

@@ -31,7 +31,6 @@ enum err store_visit_proofs(struct store *store, const struct store_snapshot *sn
     key_proof(&upper, slot, (uint8_t)scope, UINT64_MAX);
     key_just_after(&upper);
 
-    /* Proofs share the key space STORE_USERS with the rows about users. */
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_USERS,
                                              key_bytes(&lower), key_bytes(&upper), /* is_scan */ false);
     enum err err = OK;

@@ -129,7 +129,6 @@ void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct c
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family)
 {
     assert(family < STORE_FAMILIES);
-    /* STORE_DEFAULT has the values of the node, and STORE_SLOTS the state and settings of all slots. */
     bool keys_begin_with_slot = family != STORE_DEFAULT && family != STORE_SLOTS;
     if (!keys_begin_with_slot) {
         /* The slot's rows do not form one key range in this family. So take the whole family, which is small. That

@@ -30,7 +30,7 @@ bool store_is_replicated_key(uint64_t key)
     return false;
 }
 
-/* Decodes a slot value. Only those that are equal on all replicas are valid, because an install copies no others. */
+/* Decodes a slot value. Only the replicated ones are valid, because an install copies no others. */
 static enum err decode_slot_value(struct bytes key, struct bytes value, struct store_row *ret)
 {
     if (key.len != SLOT_VALUE_KEY_BYTES)
@@ -47,7 +47,6 @@ static enum err decode_slot_value(struct bytes key, struct bytes value, struct s
     return record_opaque_decode(STORE_SLOTS, key, value, &ret->small);
 }
 
-/* Decodes a delete record. `extra` provides the memory for the record's ranges of seqs. */
 static enum err decode_delete_record(struct bytes key, struct bytes value, struct buf *extra, struct store_row *ret)
 {
     /* The key is: be16 slot, u8 kind of row, be64 log index. */
@@ -55,8 +54,8 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
         return ERR_CORRUPT;
     ret->slot = slot_of_key(key);
 
-    /* The same family also has lookup rows, which only help to find records. To reject such a row, build the key that a
-     * record with this slot and log index would have, and compare. */
+    /* The same family also has index rows. To reject such a row, build the key that a record with this slot and log
+     * index would have, and compare. */
     struct store_key built_key;
     key_delete_record(&built_key, ret->slot, ret->log_index);
     if (!key_is(key, &built_key))
@@ -65,14 +64,10 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
     enum err err = record_delete_record_decode(key, value, extra, &ret->record);
     ret->channel = ret->record.channel;
 
-    /* A valid record says which seqs it is about. */
     return err == OK && !record_has_seqs(&ret->record) ? ERR_CORRUPT : err;
 }
 
-/* Decodes a row of the family STORE_USERS into *ret. This family has three kinds of rows, which differ in their keys:
- * - A proof. Its key has the log index up to which the deletes were purged.
- * - A delete job. Its key has the log index of the command that began the job.
- * - A user row (STORE_USERS_CHANNEL). Its key has the user and the channel. */
+/* Decodes a proof, a delete job or a user row. The key tells which it is. */
 static enum err decode_users_family_row(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = slot_of_key(key);
@@ -97,8 +92,8 @@ static enum err decode_users_family_row(struct bytes key, struct bytes value, st
  * from these names relies on the limits. */
 static bool has_valid_names(const struct store_row *row)
 {
-    /* Three families have rows without a channel: STORE_SLOTS, STORE_USERS (jobs and proofs), and STORE_DELETE_LOG
-     * (the records of a channel whose name was erased). */
+    /* Three families have rows without a channel: STORE_SLOTS, STORE_USERS (jobs and proofs), and STORE_DELETE_LOG (the
+     * records of a forgotten channel). */
     bool needs_channel = row->family != STORE_SLOTS && row->family != STORE_USERS && row->family != STORE_DELETE_LOG;
     if (needs_channel && row->channel.id.len == 0)
         return false;
@@ -164,8 +159,7 @@ enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, 
     return record_edit_decode(key, value, &ret->message.edit);
 }
 
-/* Builds the key under which `row` is stored. The family STORE_USERS holds proofs and delete jobs as well as user rows,
- * and row->kind tells them apart. */
+/* Builds the key under which `row` is stored. */
 static void make_key(const struct store_row *row, struct store_key *ret)
 {
     switch (row->family) {
@@ -332,7 +326,6 @@ struct store_raw *store_raw_open(struct store *store, const struct store_snapsho
 
     atomic_fetch_add(&store->open_iters, 1); /* store_close asserts that none is left */
 
-    /* For an empty range, raw->rows stays NULL, and store_raw_next returns false at once. */
     if (bytes_compare(key_bytes(&raw->lower), key_bytes(&raw->upper)) < 0) {
         struct engine *engine = store->engine;
         raw->rows = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), raw->family, key_bytes(&raw->lower),

@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Access to rows in their encoded form. Installs use it to copy a slot's applied state between nodes. It covers
- * messages, channels, deleted ranges, delete records, dedup rows, users, and the replicated values of a slot. It
- * does not cover the indexes of delete records and of jobs, which store_put_delete_record and store_put_delete_job
- * write. Reads verify the checksum of each row. Validate a row with store_row_decode before writing it.
+ * messages, channels, deleted ranges, delete records, dedup rows, user rows, jobs, proofs, and the replicated slot
+ * values. It does not cover the indexes of delete records and of jobs, which store_put_delete_record and
+ * store_put_delete_job write. Reads verify the checksum of each row. Validate a row with store_row_decode before
+ * writing it.
  * Thread: as store.h. */
 #ifndef STORE_RAW_H
 #define STORE_RAW_H
 
 #include "store/store.h"
 
-/* The values of a slot that are equal on all replicas, in ascending order. An install copies them, and all but
+/* The slot values that are equal on all replicas, in ascending order. An install copies them, and all but
  * STORE_SLOT_STATE count towards the digest. */
 static const enum store_slot_key store_replicated_keys[] = {STORE_SLOT_FLOOR,
                                                             STORE_SLOT_GENERATIONS,
@@ -25,7 +26,6 @@ static const enum store_slot_key store_replicated_keys[] = {STORE_SLOT_FLOOR,
                                                             STORE_SLOT_PURGED_EVERYWHERE,
                                                             STORE_SLOT_ERASED_EVERYWHERE,
                                                             STORE_SLOT_SENDERS_DROPPED};
-/* Returns whether `key` is one of store_replicated_keys. */
 bool store_is_replicated_key(uint64_t key);
 
 enum store_users_row { STORE_USERS_CHANNEL, STORE_USERS_JOB, STORE_USERS_PROOF };

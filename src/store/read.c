@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads single rows from this node's database, and creates snapshots of it. A thread can also forbid its own reads
- * to wait for the disk (store_forbid_waiting), or have them counted (store_count_reads). Scans are in iter.c.
- *
- * The pointers in a returned row point
- *   into the caller's struct store_value. */
+/* Reads single rows from the store, and creates snapshots of it. A thread can also forbid its own reads to wait for the
+ * disk (store_forbid_waiting), or have them counted (store_count_reads). Scans are in iter.c. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -38,8 +35,8 @@ void store_count_reads(atomic_uint *count)
     reads_count = count;
 }
 
-/* Updates the count of store_count_reads, which is odd during a read and even otherwise. Step 0 marks the beginning
- * of a read: it makes the count odd. Step 1 marks its end: it raises the count to the next even number. */
+/* Updates the count of store_count_reads. Step 0 marks the beginning of a read: it makes the count odd. Step 1 marks
+ * its end: it raises the count to the next even number. */
 static void advance_read_count(unsigned step)
 {
     if (reads_count == NULL)
@@ -310,7 +307,7 @@ static enum err find_at_or_before(struct store *store, const struct store_snapsh
     struct store_key lower, upper;
     key_channel_seq(&lower, slot, channel, 0);
     key_channel_seq(&upper, slot, channel, seq);
-    key_just_after(&upper); /* the upper bound is exclusive */
+    key_just_after(&upper);
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family, key_bytes(&lower),
                                              key_bytes(&upper), /* is_scan */ false);
 

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the values of rows (record.h). Each kind of row has one *_fields function, which describes its
- * fields for both directions: a struct codec either writes the fields or reads them (base/codec.h), and codec_check
- * rejects invalid input when reading. A value does not repeat what its key contains, and an absent optional field of a
- * message takes one bit. */
+/* Encodes and decodes the values of rows (record.h). Each kind of row has one *_fields function (base/codec.h). A value
+ * does not repeat what its key contains, and an absent optional field of a message takes one bit. */
 #include "store/record.h"
 
 #include <string.h>
@@ -47,7 +45,6 @@ static void begin_value(struct buf *value)
     buf_put_u8(value, RECORD_VERSION);
 }
 
-/* Encodes or decodes the fields of one kind of row, depending on the direction of the codec. */
 typedef void record_fields(struct codec *codec, void *row);
 
 /* Replaces the contents of `value` with the encoded row: the version, what `fields` writes, and the checksum. */
@@ -103,7 +100,6 @@ enum err record_identity_decode(struct bytes key, struct bytes value, struct sto
     return ret->format == STORE_FORMAT ? err : ERR_WRONG_FORMAT;
 }
 
-/* The start counter (`boot`), and then the nonce of each of the latest starts. */
 static void boot_fields(struct codec *codec, void *row)
 {
     struct store_identity *identity = row;
@@ -211,8 +207,7 @@ enum err record_config_decode(struct bytes key, struct bytes value, uint64_t *re
 }
 
 /* ---- messages --------------------------------------------------------------------------------- */
-/* The last edit of a message: its log index, and by how much edits have changed the message's size and hash
- * (`excess`). A message that was edited only before it was imported has the log index 0, and no excess. */
+/* A message that was edited only before it was imported has the log index 0, and no excess. */
 static void edit_fields(struct codec *codec, void *row)
 {
     struct row_edit *edit = row;
@@ -234,7 +229,6 @@ enum err record_edit_decode(struct bytes key, struct bytes value, struct row_edi
     return err == OK && ret->log_index == 0 ? ERR_CORRUPT : err;
 }
 
-/* The row of a message. Only a message that has been edited has the fields about its last edit. */
 static void message_row_fields(struct codec *codec, void *row)
 {
     struct row_message *message = row;
@@ -297,8 +291,7 @@ enum err record_channel_decode(struct bytes key, struct bytes value, struct row_
 }
 
 /* ---- deleted ---------------------------------------------------------------------------------- */
-/* Encodes or decodes a deleted range: its length, and the channel's running totals before it and at its end. The start
- * of the range is in the key, so the caller must set deleted->start before decoding. */
+/* The start of the range is in the key, so the caller must set deleted->start before decoding. */
 static void deleted_fields(struct codec *codec, void *row)
 {
     struct row_deleted *deleted = row;
@@ -327,8 +320,6 @@ enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_
     struct channel channel;
     uint32_t slot;
 
-    /* The start of the range is stored only in the key. Parse the key first, because deleted_fields needs row.start to
-     * compute the end of the range. */
     bool is_key_valid = key_channel_seq_parse(key, &slot, &channel, &row.start);
     enum err err = decode_row(STORE_DELETED, key, value, deleted_fields, &row);
     if (err != OK)
@@ -373,8 +364,7 @@ static void delete_record_fields(struct codec *codec, void *arg)
     CODEC_NUMBERS(codec, &row->deleted_count, &row->already_deleted);
     fields_codec(codec, delete_origin_fields(&row->origin));
 
-    /* The ranges of seqs follow: their count, and then each range relative to the previous one. When decoding, the
-     * buffer record->ranges provides the memory for the array. */
+    /* The ranges of seqs follow: their count, and then each range relative to the previous one. */
     codec_count(codec, &row->ranges_count, UINT32_MAX);
     struct range *ranges = (struct range *)row->ranges;
     if (codec_is_reading(codec)) {
@@ -480,7 +470,6 @@ enum err record_proof_decode(struct bytes key, struct bytes value, struct row_pr
     return key_proof_parse(key, &ret->scope, &ret->purged) ? OK : ERR_CORRUPT;
 }
 
-/* Returns whether each name in a selection's list of users has a valid length. */
 static bool are_users_valid(struct bytes users)
 {
     uint32_t count = 0;
@@ -490,7 +479,6 @@ static bool are_users_valid(struct bytes users)
     return true;
 }
 
-/* The last argument of codec_u8 is the highest valid value, and that of codec_block the greatest valid length. */
 static void delete_job_fields(struct codec *codec, void *row)
 {
     struct row_delete_job *job = row;
@@ -527,8 +515,7 @@ static void delete_job_fields(struct codec *codec, void *row)
      * "edit". */
     codec_check(codec, !delete_is_edit(&job->origin));
 
-    /* from_uid lists the users whose messages the job deletes. If the job also blocks new messages, it has a single
-     * user, so the whole list must be no longer than one name. */
+    /* A job that blocks has a single user, so the whole list must be no longer than one name. */
     codec_check(codec, are_users_valid(job->selection.from_uid));
     codec_check(codec, !job->blocks || job->selection.from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encoding of values: a version byte, the fields, and a CRC32C of family, key and value. README.md describes
- * the format. The checksum includes the key to detect a value that is stored under a wrong key.
+/* Encoding of values. README.md describes the format.
+ *
  * record_x_encode replaces the contents of value. Rows returned by record_x_decode refer to value.
  * Errors of record_x_decode: ERR_CORRUPT (checksum or fields), ERR_WRONG_FORMAT (unknown version)
  * Thread: any. */
@@ -21,8 +21,7 @@ void record_seal(struct buf *value, enum store_family family, struct bytes key);
 void record_identity_encode(struct buf *value, struct bytes key, const struct store_identity *row);
 /* Errors: ERR_WRONG_FORMAT  the data has another STORE_FORMAT; only ret->format is valid */
 MUST_USE enum err record_identity_decode(struct bytes key, struct bytes value, struct store_identity *ret);
-/* Encodes identity->boot (the start counter) and identity->starts, which change at every start and so have their own
- * row. */
+/* Encodes identity->boot and identity->starts, which change at every start and so have their own row. */
 void record_boot_encode(struct buf *value, struct bytes key, const struct store_identity *identity);
 MUST_USE enum err record_boot_decode(struct bytes key, struct bytes value, struct store_identity *ret);
 void record_peer_encode(struct buf *value, struct bytes key, const struct row_peer *row);

@@ -2,7 +2,7 @@
 /* Implements engine.h with the C API of RocksDB 7.8 or 9.10.
  *
  * RocksDB returns errors as text, which only this file converts to codes:
- * - `Corruption` while opening becomes ERR_LOG_TOO_SHORT: the node has lost data, and needs a new copy.
+ * - `Corruption` while opening becomes ERR_LOG_TOO_SHORT: the node has lost data.
  * - `Corruption` in a read becomes ERR_CORRUPT.
  * - Any error of a write becomes ERR_DISK_FAILED. The written data may or may not be there after the next open.
  *
@@ -37,7 +37,6 @@ struct rocks_iter {
     size_t bytes_since_check; /* see watch_for_slow_moves */
 };
 
-/* Converts to the pointer type of RocksDB's API. The bytes do not end with a zero. */
 static const char *chars_of_bytes(struct bytes bytes)
 {
     return (const char *)bytes.data;
@@ -60,7 +59,6 @@ static void disable_perf_counters_once(void)
 /* The measurement of one read, from begin_counting_blocks to end_counting_blocks. */
 struct sample {
     rocksdb_perfcontext_t *counters; /* NULL: this read is not counted */
-    /* is_sampled: the read counts for the cache statistics. is_timed: rocks_wait.c times the read. */
     bool is_sampled, is_timed;
 };
 
@@ -162,7 +160,6 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
 
 enum err rocks_record_damage(struct rocks *rocks, const char *error)
 {
-    /* If the file `damage` cannot be written, store_poll reports a failure. */
     if (!mark_damaged(rocks, error))
         atomic_store(&rocks->has_background_failure, true);
     return ERR_CORRUPT;
@@ -285,8 +282,8 @@ static enum err check_no_failed_write(const struct rocks *rocks, struct why *why
     return why_set(why, rocks->write_failure.err, "%s", rocks->write_failure.text);
 }
 
-/* Marks the batch with the next number, and writes it. A starting node detects lost batches by these numbers
- * (rocks_wal.c). A failure is saved in `rocks`, for check_no_failed_write. The caller holds write_lock. */
+/* Marks the batch with the next number, and writes it. A failure is saved in `rocks`, for check_no_failed_write. The
+ * caller holds write_lock. */
 static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bool sync)
 {
     char *error = NULL;
@@ -443,7 +440,6 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     it->options = iter_options_new(it, snapshot, is_scan);
     it->raw = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
 
-    /* If the disk is slow right now and this thread must not wait, iter_move tries each move on a probe first. */
     it->cache_probe = NULL;
     if (rocks_must_use_cache_only(rocks)) {
         it->cache_probe_options = restrict_to_cache(iter_options_new(it, snapshot, is_scan));
@@ -587,7 +583,6 @@ static void rocks_iter_prev(struct engine_iter *iter)
     iter_move(iter, MOVE_PREV, NULL);
 }
 
-/* Frees the iterator, and returns the error that has ended the iteration, if any. */
 static enum err rocks_iter_close(struct engine_iter *iter)
 {
     struct rocks_iter *it = iter_of(iter);
@@ -842,7 +837,6 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     }
 }
 
-/* Returns the interface to the files of the Raft log, in the subdirectory `log`. The caller owns it. */
 static struct raftlog_files *rocks_log_files(struct engine *engine)
 {
     char *path = store_path_in(rocks_of(engine)->dir, "log");
@@ -869,7 +863,6 @@ static void close_promise(struct rocks *rocks)
     rocks->promise_fd = -1;
 }
 
-/* Appends the contents of the promise file to `ret`. Unless the store is read-only, also opens the file for writing. */
 static enum err rocks_open_promise(struct engine *engine, size_t max_bytes, struct buf *ret, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -901,7 +894,6 @@ static bool rocks_has_database(struct engine *engine)
     return is_there;
 }
 
-/* Opens RocksDB with both column families, and sets rocks->db and rocks->handles. */
 static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
 {
     char *error = NULL;
@@ -997,7 +989,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
     if (err == OK && !create && !options->read_only)
-        err = rocks_prepare_recovery(rocks, why); /* lets the open succeed on a nearly full disk */
+        err = rocks_prepare_recovery(rocks, why);
     if (err != OK)
         return err;
 

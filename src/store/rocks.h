@@ -22,7 +22,7 @@ struct rocks_space {
     bool is_auto_compaction_on[ROCKS_COLUMN_FAMILIES]; /* guarded by `options_lock` */
 };
 
-/* A *cut* truncates the write-ahead log, so that it ends with a given batch (rocks_wal_files.c). */
+/* A cut of the write-ahead log truncates it, so that it ends with a given batch (rocks_wal_files.c). */
 struct rocks_wal_cut {
     struct file_names files;  /* the paths of all its files, oldest first */
     size_t last_file;         /* the index of the last file that keeps anything; later ones become empty */
@@ -63,8 +63,7 @@ struct rocks {
     struct rocks_levels levels;         /* the sizes in use; guarded by space.options_lock */
     _Atomic uint64_t bytes_since_purge; /* the size of the batches written since a purge last began */
     atomic_bool has_background_failure; /* writing the file `damage`, or changing a RocksDB option, has failed */
-    /* The monotonic time at which the debt for slow reads is paid off; 0: there is none. While it is far ahead, threads
-     * that must not wait (store_forbid_waiting) read only the block cache. See rocks_wait.c. */
+    /* The monotonic time at which the debt for slow reads (rocks_wait.c) is paid off; 0: there is none. */
     _Atomic uint64_t debt_paid_off_at_us;
     /* For rocks_selftest.c. is_scratch: this is the database of the test, which has no automatic compactions. */
     struct store_options scratch_options; /* only the sizes of the real database */
@@ -120,8 +119,7 @@ enum { ROCKS_PERF_DISABLE = 1, ROCKS_PERF_COUNT = 2 };                          
 /* Writes the rows in memory to tables. With `wait`, returns only when they are durable. Errors: as engine_ops.flush */
 MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why);
 
-/* rocks_wal.c. Numbers a batch before it is written: makes it replace marker number - 1 with marker `number` in each
- * column family. From the markers, a start can tell whether batches were lost. Numbers begin at 1. */
+/* rocks_wal.c. Adds the batch markers to a batch before it is written. Numbers begin at 1. */
 void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t number);
 
 /* Sets *ret_number to the number of the last batch in the database, or to 0 if it has none. Also checks that no earlier

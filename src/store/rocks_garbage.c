@@ -4,10 +4,7 @@
  * *Garbage* is data that is still in a table, but that reads had stopped returning when the purge began: removed rows,
  * old versions of replaced rows, and tombstones. A tombstone counts because its key can contain the name of a channel
  * or a user. The search reads from a snapshot taken when the purge began, so later writes add no garbage. Keys that
- * were found free of garbage therefore need no second search, even if the tables change.
- *
- * The search also reports some range tombstones that were written later, because RocksDB can copy a removed key into
- * them. collect_range_tombstone has an example. */
+ * were found free of garbage therefore need no second search, even if the tables change. */
 #include <stdlib.h>
 
 #include "base/map.h"
@@ -70,9 +67,7 @@ static void collect_range_tombstone(void *arg, struct bytes start, struct bytes 
     rocks_span_include(span, last);
 }
 
-/* Reads the range tombstones of table i of `files`, and passes each to collect_range_tombstone, which fills
- * search->found. Skips a table that lies outside search->range: in another column family, or before or after its
- * keys. */
+/* Searches table i of `files` for range tombstones, unless it lies outside search->range. */
 static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
 {
     if (!rocks_table_is_in(files, i, rocks_column_family_of_range(search->range)))
@@ -180,7 +175,6 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     const struct store_purge_range *range = search->range;
     char *error = NULL;
 
-    /* An iterator does not return garbage, but RocksDB's performance counters show when it steps over some. */
     rocksdb_readoptions_t *options = rocks_scan_options_new(search->purge->snapshot);
     rocksdb_readoptions_set_fill_cache(options, 0);
 

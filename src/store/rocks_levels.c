@@ -10,14 +10,13 @@
  *                overlap only overlap_bytes of the next level. A purge rewrites little, but a bulk load would write
  *                twice as much.
  *
- * The sizes for purges are in use while purges follow each other with few writes between them. rocks->levels has the
- * sizes in use.
+ * The sizes for purges are in use while purges follow each other with few writes between them.
  *
- * A purge that *takes steps* compacts long ranges of keys, and pauses after each part. RocksDB splits a long range into
+ * A purge that takes steps compacts long ranges of keys, and pauses after each part. RocksDB splits a long range into
  * compactions of about overlap_bytes, and writes the table between two compactions twice. So such a purge gets a larger
  * overlap_bytes, which means fewer splits.
  *
- * Only the column family `default` is tuned. The column family of the delete records always has a small base level. */
+ * Only the column family `default` is tuned. The column family of the delete log always has a small base level. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -116,9 +116,7 @@ static bool has_pseudonym(const char *key, size_t len)
 
 /* Called by RocksDB to ask whether this key goes into the bloom filters. A filter does not help a scan, so this leaves
  * out the families that are mostly scanned: the delete log, the indexes, and the deleted ranges. The rows of forgotten
- * channels are stored among the deleted ranges, but are looked up singly, and so are included.
- *
- * This function is a part of a prefix extractor, because RocksDB has no other way to leave keys out. */
+ * channels are stored among the deleted ranges, but are looked up singly, and so are included. */
 static unsigned char is_in_bloom_filter(void *state, const char *key, size_t len)
 {
     (void)state;
@@ -143,7 +141,6 @@ static const char *filter_name(void *state)
     return "lethe.lookups.3";
 }
 
-/* The prefix extractor has no state to free. */
 static void free_nothing(void *state)
 {
     (void)state;
@@ -163,7 +160,6 @@ static void set_indexes(rocksdb_block_based_table_options_t *table)
     rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1);
 }
 
-/* Sets the format of tables, their cache and their filters. */
 static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
 {
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
@@ -209,7 +205,6 @@ static enum err add_options(const char *string, rocksdb_options_t **options, str
     return OK;
 }
 
-/* Sets the number of levels, their compression and their sizes. */
 static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
 {
     /* Level 0 is not compressed: compactions soon rewrite its tables. */
@@ -267,8 +262,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
      * one of the delete log 1/12, so that all six add up to the whole. */
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
 
-    /* base_bytes is the size of the level below level 0. Give that level room for the LEVEL0_FILES tables that are
-     * compacted into it, each as large as a memtable. */
+    /* Give the level below level 0 room for the LEVEL0_FILES tables that are compacted into it, each as large as a
+     * memtable. */
     ret->levels_for_writes =
         (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
                               .table_bytes = TABLE_LEAST_BYTES,

@@ -41,7 +41,6 @@ enum { STEP_COMPACTIONS_MAX = 16, SEARCH_SPEEDUP = 4 };
  * the last level, and the second can move a table there without rewriting it. */
 enum { COMPACTIONS_MAX = 3 };
 
-/* Orders ranges by column family, and then by their first keys. */
 static int compare_ranges(const void *a, const void *b)
 {
     const struct store_purge_range *left = a, *right = b;
@@ -237,8 +236,7 @@ enum cleaning {
     CLEAN_NEEDS_NEW_SNAPSHOT /* only pieces of later range tombstones are left, which need a newer snapshot */
 };
 
-/* Gives the purge a new snapshot of the store, and frees its old one. Only what was removed before the snapshot
- * counts as garbage. */
+/* Gives the purge a new snapshot of the store, and frees its old one. */
 static void renew_snapshot(struct rocks *rocks, struct store_purge *purge)
 {
     store_purge_free_snapshot(purge);
@@ -272,7 +270,7 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
     enum rocks_column_family cf = rocks_column_family_of_range(range);
     struct rocks_garbage found = {0};
     struct rocks_span *garbage = &found.keys;
-    struct rocks_span *later_tombstones = &found.later_tombstones; /* range tombstones newer than the snapshot */
+    struct rocks_span *later_tombstones = &found.later_tombstones;
     *ret = CLEAN_WITHOUT_REWRITE;
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
@@ -300,9 +298,8 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
     if (err != OK || !rocks_span_is_empty(garbage)) {
         *ret = CLEAN_NOT_YET;
     } else if (!rocks_span_is_empty(later_tombstones)) {
-        /* The garbage is gone, but one of its keys may survive in a range tombstone that was written after the purge's
-         * snapshot. For example, RocksDB may have cut [ann, zoe) into two pieces at the removed key "bob", so that name
-         * is still in a file. A compaction cannot drop the pieces while an older snapshot exists, so the next call must
+        /* The garbage is gone, but one of its keys may survive in a later range tombstone (collect_range_tombstone in
+         * rocks_garbage.c). A compaction cannot drop the pieces while an older snapshot exists, so the next call must
          * clean them with a new one. */
         *ret = CLEAN_NEEDS_NEW_SNAPSHOT;
         store_purge_set_range(range, buf_bytes(&later_tombstones->first), buf_bytes(&later_tombstones->last));
@@ -315,7 +312,6 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
  * Sets *ret to CLEAN_PAUSED in the first case, and otherwise to the outcome of the last range that it has worked on. */
 static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
-    /* The first call for a purge merges close ranges to save compactions, and splits large ones to allow pauses. */
     if (!purge->is_planned) {
         merge_ranges(rocks, purge);
         split_large_ranges(rocks, purge);
@@ -340,8 +336,6 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
         if (*ret == CLEAN_NOT_YET || *ret == CLEAN_NEEDS_NEW_SNAPSHOT)
             return err;
 
-        /* A range that was compacted counts with its size, but with a minimum, because even the shortest compaction
-         * rewrites whole tables. A range without garbage was only searched, which is faster. */
         if (*ret == CLEAN_BY_REWRITE)
             work_bytes += MAX(bytes, step_bytes / STEP_COMPACTIONS_MAX);
         else
@@ -503,8 +497,6 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     struct file_names names = {0};
     *ret_kept = NULL;
 
-    /* Refuse to purge if a table is damaged, or if the one-time self-test shows that purges do not work with this
-     * RocksDB library. Then do stages 1 to 4, unless an earlier call has completed them. */
     enum err err = rocks_check_damage(rocks, why);
     if (err == OK)
         err = rocks_test_purge(rocks, why);

@@ -2,10 +2,7 @@
 /* Tests at run time that a purge really removes deleted data from the files, with the RocksDB that this process has
  * loaded.
  *
- * A purge relies on things that RocksDB does not promise: on its performance counters, on the format of its tables, and
- * on when it begins a new MANIFEST. The library can be built without the counters, and can be replaced after Lethe was
- * built. The search could then miss deleted rows, and the node would certify that data is erased while it is still on
- * the disk. So no purge runs before this test has passed:
+ * No purge runs before this test has passed (README.md, "The test of the purge"). Its steps are:
  *
  *   1. Create a scratch database with the options of the real one, and plant each kind of garbage in a slot of its own.
  *   2. Search each slot. The search must find each kind, and nothing in a slot that has only live rows.
@@ -139,7 +136,6 @@ static enum err purge_samples(struct rocks *scratch, struct why *why)
     return err;
 }
 
-/* Checks that the file `name` does not contain the secret. */
 static enum err check_file(const char *db_path, const char *name, struct why *why)
 {
     struct buf contents = BUF_INIT;
@@ -179,7 +175,7 @@ static enum err run_test_in(const struct rocks *rocks, const char *dir, struct w
 
     if (err == OK)
         err = plant_samples(engine, why);
-    FAILPOINT("store.purge_test"); /* a test can crash the process here, to leave the scratch database behind */
+    FAILPOINT("store.purge_test");
     for (enum sample sample = 0; err == OK && sample < SAMPLES; sample++)
         err = check_search(scratch, sample, why);
     if (err == OK)

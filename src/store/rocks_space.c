@@ -98,7 +98,6 @@ static uint64_t all_compaction_space_needed(struct rocks *rocks)
     return compaction_space_needed(rocks, ROCKS_DEFAULT) + compaction_space_needed(rocks, ROCKS_DELETE_LOG);
 }
 
-/* Returns whether automatic compactions are safe. */
 static bool may_compact(struct rocks *rocks)
 {
     /* A compaction that meets a damaged block stops all writes. */

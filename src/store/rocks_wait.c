@@ -18,8 +18,7 @@
 
 enum {
     SLOW_US = 50, /* a read from the page cache takes less than this */
-    /* Each slow read is a debt, which is paid off after this many times its duration. So the threads lose at most 1 %
-     * of their time. */
+    /* With this factor, the threads lose at most 1 % of their time. */
     DEBT_FACTOR = 100,
     DEBT_ALLOWED_US = 20000 * DEBT_FACTOR, /* files are avoided while the debt is higher: after 20 ms of slow reads */
     DEBT_MAX_US = DEBT_ALLOWED_US + 10000000,
@@ -68,7 +67,7 @@ bool rocks_must_use_cache_only(struct rocks *rocks)
      * slow. Each section has a new number, so the first read of a section starts the timer. */
     if (timer.section != section) {
         timer.section = section;
-        timer.sleeps = thread_block_count(); /* how often this thread has slept so far */
+        timer.sleeps = thread_block_count();
         timer.start_us = clock_mono_us();
     }
     return false;
@@ -100,7 +99,6 @@ void rocks_check_for_slow_reads(void)
 
 bool rocks_begin_timed_read(void)
 {
-    /* Timing a single read has a cost, so it is done only for the TIMED_READS reads that follow a long sleep. */
     if (timer.reads_to_time == 0 || !is_timer_running())
         return false;
 

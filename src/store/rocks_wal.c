@@ -24,7 +24,6 @@
 #include "store/internal.h"
 #include "store/rocks.h"
 
-/* Builds the key of the batch marker with this number. */
 static void marker_key(struct rocks_key *ret, uint64_t number)
 {
     struct store_key key;

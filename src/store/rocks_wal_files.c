@@ -26,7 +26,6 @@ enum {
 
 enum fragment_type { FRAGMENT_WHOLE = 1, FRAGMENT_FIRST, FRAGMENT_MIDDLE, FRAGMENT_LAST };
 
-/* Orders file names for qsort by the numbers with which they begin. */
 static int compare_numbers(const void *a, const void *b)
 {
     uint64_t left = strtoull(*(char *const *)a, NULL, 10), right = strtoull(*(char *const *)b, NULL, 10);
@@ -217,7 +216,7 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
         if (err == OK)
             err = measure_kept_prefix(path, last_batch, &ret->last_file_bytes, why);
         if (err == OK && ret->last_file_bytes < file_bytes)
-            ret->removes_bytes = true; /* the log does not already end at the cut */
+            ret->removes_bytes = true;
     }
     return err;
 }

@@ -72,7 +72,6 @@ static void add_totals(struct hash_input *input, const struct totals *totals)
     add_hash(input, totals->digest);
 }
 
-/* Begins the input of a row with its slot and its channel. */
 static void begin_input(struct hash_input *input, uint32_t slot, struct channel channel)
 {
     input->len = 0;
@@ -80,7 +79,6 @@ static void begin_input(struct hash_input *input, uint32_t slot, struct channel 
     add_string(input, channel.id);
 }
 
-/* Returns the hash of the input. `seed` is the SEED_* constant of the kind of row. */
 static struct hash128 hash_of_input(const struct hash_input *input, uint64_t seed)
 {
     return hash128_of(bytes_of(input->data, input->len), seed);
@@ -153,7 +151,6 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     if (row->replaces_from != 0)
         add_number(&input, row->replaces_from);
 
-    /* The records of a forgotten channel have an empty channel id, and row->trace identifies the channel instead. */
     if (row->channel.id.len == 0) {
         add_number(&input, row->trace.number);
         add_number(&input, row->trace.is_last);
@@ -212,7 +209,7 @@ struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel
     add_number(&input, row->seq);
     add_number(&input, row->log_index);
     add_number(&input, row->timestamp_ms);
-    add_number(&input, row->position); /* of the message within its log entry */
+    add_number(&input, row->position);
     return hash_of_input(&input, SEED_DEDUP);
 }
 
@@ -269,7 +266,7 @@ struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row)
     struct hash_input input;
     begin_input(&input, slot, /* no channel */ (struct channel){0});
     add_number(&input, row->scope);
-    add_number(&input, row->purged); /* the log index up to which the proof holds */
+    add_number(&input, row->purged);
     add_number(&input, row->log_index);
     add_number(&input, row->time_ms);
     for (uint32_t i = 0; i < row->replicas.count; i++)

@@ -62,8 +62,7 @@ struct row_channel {
     uint64_t edited_count;   /* rows in the index of edited messages */
     uint64_t delete_version; /* number of deletes and edits applied */
     struct bytes retention;  /* encoded settings; empty: none */
-    /* Encoded ranges of seqs that were never used; empty: none. These seqs are stored as deleted ranges, and
-     * deleted_count includes them. */
+    /* The encoded ranges of skipped seqs (msg/skipped.c); empty: none. deleted_count includes them. */
     struct bytes skipped;
     /* identifies the channel within the slot without its name; made from the log index of the entry that created the
      * channel */
@@ -105,7 +104,8 @@ struct row_delete_record {
     uint64_t deleted_count, already_deleted;
     struct delete_origin origin;
     struct channel_trace trace; /* set if the channel was forgotten; channel.id is then empty */
-    /* Of an idle trim: it has replaced all notes of its series from this log index on. 0: none. */
+    /* Of an idle trim: it has replaced all notes of its series from this log index on, which a delta and a restore then
+     * drop too. 0: none. */
     uint64_t replaces_from;
 };
 
@@ -120,8 +120,9 @@ static inline bool record_is_note(const struct row_delete_record *record)
     return record->deleted_count == 0 && delete_is_requested(origin) && !erases_seqs && !record->trace.is_last;
 }
 
-/* Returns whether the record is the note of a delete by time or by number that has found nothing. Such notes form a
- * *series* if they have the same channel, operator and reason, and all or none of their demands have a time. */
+/* Returns whether the record is an *idle trim*: the note of a delete by time or by number that has found nothing. Such
+ * notes form a *series* if they have the same channel, operator and reason, and all or none of their demands have a
+ * time. An idle trim replaces the last notes of its series if it asks for all that they did. */
 static inline bool record_is_idle_trim(const struct row_delete_record *record)
 {
     const struct delete_origin *origin = &record->origin;
@@ -281,14 +282,12 @@ struct row_peer {
     uint8_t nonce[PEER_NONCE_BYTES];
 };
 
-/* Returns the id by which a slot recognizes a retried send: a hash of the channel, the sender, and the client's own
- * number for the message. It is a part of the key of the message's dedup row. */
+/* Returns the id in the key of a send's dedup row. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no);
 
 /* Returns the hash of a message: slot, channel, seq and the fields of the row. `totals` and `edit.excess` are left out,
  * because they are computed from such hashes. */
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row);
-/* These functions each hash one kind of row, for the digest. */
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row);
 struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row);
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row);

@@ -72,7 +72,6 @@ static enum err explain_read_failure(struct why *why, enum err err, const char *
     return why_set(why, err, "%s cannot be read", what);
 }
 
-/* Decodes the row of the identity into *ret, and explains an error. */
 static enum err decode_identity(struct bytes key, struct bytes value, struct store_identity *ret, struct why *why)
 {
     enum err err = record_identity_decode(key, value, ret);
@@ -138,7 +137,6 @@ static enum err read_start_counter(struct store *store, struct why *why)
     return err == OK ? OK : explain_read_failure(why, err, "the boot number");
 }
 
-/* Records a new start in `identity`: puts its nonce at the front of the list, and increments the start counter. */
 static void add_start_to_identity(struct store_identity *identity, const uint8_t nonce[STORE_NONCE_BYTES])
 {
     static const uint8_t zeros[STORE_NONCE_BYTES];
@@ -148,7 +146,6 @@ static void add_start_to_identity(struct store_identity *identity, const uint8_t
         identity->starts_count++;
     memmove(identity->starts[1], identity->starts[0], (size_t)(identity->starts_count - 1) * STORE_NONCE_BYTES);
 
-    /* If the caller has chosen no nonce, it passes zeros, and the start gets a random one. */
     memcpy(identity->starts[0], nonce, STORE_NONCE_BYTES);
     if (memcmp(nonce, zeros, sizeof(zeros)) == 0)
         random_fill(identity->starts[0], STORE_NONCE_BYTES);
@@ -235,7 +232,6 @@ enum err store_check_promise(struct store *store, uint32_t slot, struct why *why
     return OK;
 }
 
-/* Checks that the Raft log of every slot still has all that the slot has promised. */
 static enum err check_promises(struct store *store, struct why *why)
 {
     enum err err = OK;
@@ -312,7 +308,6 @@ enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret)
     store_value_init(&value);
     enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
 
-    /* A suspect slot has a stored mark of one byte, which gives the cause. Other slots have no mark. */
     *ret = err == OK && bytes.len == 1 && bytes.data[0] == STORE_SUSPECT_ALL;
 
     store_value_done(&value);
@@ -331,8 +326,8 @@ static bool has_lost_all_promises(struct store *store, uint32_t slot)
     return err != OK || was_lost;
 }
 
-/* Called at startup if this node may have lost data that it has acknowledged, and cannot tell in which slots. Stores
- * a mark for every slot, which makes the slot wait for a copy from another node. */
+/* Called at startup if this node may have lost data that it has acknowledged, and cannot tell in which slots. Stores a
+ * mark for every slot, which makes the slot wait for a full install. */
 static enum err mark_all_slots_suspect(struct store *store, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
@@ -433,9 +428,8 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
     if (err != OK || new_offset == cover.file_offset)
         return err;
 
-    /* The promises up to new_offset are durable now, so the cover may say so. The cover normally needs no sync of its
-     * own: if a power cut loses it, the previous cover remains, which claims less and is still true. Only with is_last
-     * is the file synced again, because that cover tells the next start that this run has stopped cleanly. */
+    /* The promises up to new_offset are durable now, so the cover may say so. Only with is_last is the file synced
+     * again, because that cover tells the next start that this run has stopped cleanly. */
     cover.file_offset = new_offset;
     err = promise_write_cover(store->promise, cover, why);
     return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
@@ -463,16 +457,10 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     return OK;
 }
 
-/* Checks that the write-ahead log has all batches that were synced, and then cuts off what follows a gap. The promise
- * file has the number of the last synced batch. This function opens the database (read-only) and store->promise;
- * the caller closes both.
+/* Does the work of prepare_wal. It opens the database (read-only) and store->promise; the caller closes both.
  *
- * A power cut can leave a gap, because the disk stores unsynced pages in any order. Say the log has the batches 1-7 and
- * 9. If only 1-7 were synced, the check passes, and rocks_accept_wal cuts the log after 7. If 8 was synced too, the
- * check fails, and no file changes.
- *
- * Damage that loses no synced batch is not an error, because the lost changes are applied again from the Raft log.
- * *ret_is_intact is then set to false, so that the node can log a warning. */
+ * Say the log has the batches 1-7 and 9. If only 1-7 were synced, the check passes, and rocks_accept_wal cuts the log
+ * after 7. If 8 was synced too, the check fails, and no file changes. */
 static enum err check_and_cut_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
                                   struct why *why)
 {
@@ -570,7 +558,6 @@ enum err store_lock(const char *dir, int *ret_fd, struct why *why)
     return OK;
 }
 
-/* Reads the applied position of each slot into store->applied, which keeps them in memory. */
 static enum err load_applied(struct store *store, struct why *why)
 {
     uint32_t slots = store->identity.slot_count;
@@ -653,7 +640,7 @@ static enum err create_identity(struct store *store, const struct store_options 
 
 /* Fills store->identity. If the database has no identity, makes a new one. Otherwise reads and checks the stored one,
  * and then does two more things:
- * - It updates options->accept_short_log, which says whether the store may open after losing acknowledged data.
+ * - It updates options->accept_short_log.
  * - It fails if the promise file is missing, unless accept_short_log allows that. */
 static enum err load_or_create_identity(struct store *store, struct store_options *options, struct why *why)
 {
@@ -669,8 +656,6 @@ static enum err load_or_create_identity(struct store *store, struct store_option
     if (err != OK)
         return err;
 
-    /* Lost data is acceptable only if other nodes have it too. The callback has_peers looks for other nodes in the list
-     * of cluster members that the database stores. Without such a list, accept_short_log keeps its value. */
     if (options->has_peers != NULL)
         options->accept_short_log = options->has_peers(store, /* otherwise */ options->accept_short_log);
 
@@ -703,8 +688,7 @@ static enum err record_start(struct store *store, const struct store_options *op
 {
     enum err err = OK;
 
-    /* If acknowledged data may be lost, mark the slots as suspect, which makes them wait for the data from another
-     * node. accept_short_log says that such nodes exist. Without them, a marked slot would wait forever. */
+    /* accept_short_log says that other nodes have the data. Without them, a marked slot would wait forever. */
     if (options->accept_short_log && store->is_suspect)
         err = mark_all_slots_suspect(store, why);
 
@@ -733,8 +717,7 @@ static enum err record_start(struct store *store, const struct store_options *op
  * nothing, and then records the start. Stops at the first error; the caller then closes the store. */
 static enum err open_all(struct store *store, const struct store_options *given, struct why *why)
 {
-    /* load_or_create_identity updates accept_short_log according to whether other nodes have the data too, so work on a
-     * copy of the options. */
+    /* load_or_create_identity updates accept_short_log, so work on a copy of the options. */
     struct store_options copy = *given, *options = &copy;
     enum err err = check_options(options, why);
     if (err == OK)
@@ -761,7 +744,6 @@ static enum err open_all(struct store *store, const struct store_options *given,
     if (err == OK)
         err = store_open_log(store, options, why);
 
-    /* Fail if the Raft log lacks something that was promised, unless the caller accepts that or only reads. */
     bool refuses_short_log = !options->read_only && !options->accept_short_log;
     if (err == OK && refuses_short_log)
         err = check_promises(store, why);
@@ -790,8 +772,6 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
                        "move the directory aside and run it again",
                        options->dir);
 
-    /* An open for writing replays the write-ahead log and deletes it, so check the log first. The loss of a synced
-     * batch is an error. Other damage only clears is_wal_intact, so that the node can log a warning. */
     bool is_wal_intact = true;
     enum err err = options->read_only ? OK : prepare_wal(options, &is_wal_intact, why);
     if (err == OK)

@@ -18,8 +18,7 @@ struct store_batch;
 struct store_snapshot;
 struct store_iter;
 
-/* The families of rows. In RocksDB, STORE_DELETE_LOG is the column family `delete_log`, and the other families share
- * the column family `default`. */
+/* The families of rows (README.md, "Families and column families"). */
 enum store_family {
     STORE_DEFAULT, /* the node's identity and start counter, and the starts of other nodes */
     STORE_SLOTS,   /* applied positions, Raft configurations, values of enum store_slot_key */
@@ -44,11 +43,11 @@ enum { STORE_BLOCK_CACHE_BYTES = 32 << 20, STORE_MEMTABLE_BYTES = 128 << 20, STO
 struct store_options {
     const char *dir;        /* the data directory; RocksDB uses dir/db, the Raft log dir/log */
     bool create;            /* create a database if there is none */
-    bool read_only;         /* for tools: writes nothing, not even the start count */
+    bool read_only;         /* for tools: writes nothing, not even the start counter */
     const char *cluster_id; /* 1-64 bytes; with read_only, NULL accepts any cluster */
     uint64_t node_id;       /* stored if the data directory is new; 1..65535 */
     uint32_t slot_count;
-    uint64_t new_incarnation;               /* random id, stored if the data directory is new */
+    uint64_t new_incarnation;               /* identifies the data directory: random, stored if it is new */
     uint8_t start_nonce[STORE_NONCE_BYTES]; /* identifies this start; all zero: store_open chooses one */
     /* Total sizes; the block cache includes all indexes, filters and open tables. */
     uint64_t block_cache_bytes, memtable_bytes;
@@ -70,7 +69,7 @@ struct store_identity {
     uint32_t format;
     char cluster_id[65];
     uint64_t node_id, incarnation;
-    uint64_t boot; /* the start counter: the number of starts with this data directory */
+    uint64_t boot; /* the start counter */
     uint32_t slot_count;
     bool created; /* this store_open has created the database */
     /* Random nonces of the last starts, newest first. Two copies of a data directory get different nonces. */
@@ -145,8 +144,8 @@ MUST_USE enum err store_move_log(struct store *store, uint32_t slot, struct why 
 /* Rewrites the files of the Raft log without their removed entries: calls raftlog_renew if `begins` is set,
  * otherwise raftlog_continue_renewal. *ret_has_more is true if the work has paused and needs another call. */
 MUST_USE enum err store_renew_log(struct store *store, bool begins, bool *ret_has_more, struct why *why);
-/* Returns the generations of the oldest and the newest data in the files of the Raft log. Each file gets the next
- * generation when it becomes a part of the log; see raftlog_get_generations. */
+/* Returns the generations of the oldest and the newest data in the files of the Raft log. See
+ * raftlog_get_generations. */
 void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *ret_newest);
 /* Returns the index of the last stored entry. Unlike store_log_bounds, it does not stop at a lost entry.
  * store_get_entry can read the entries after such a gap. */
@@ -182,7 +181,7 @@ enum store_slot_key {
     STORE_SLOT_EXPIRED,       /* purge marker: dedup rows were removed */
     STORE_SLOT_REPLACED,      /* purge marker: rows of any family were removed */
     STORE_SLOT_PURGED,        /* see store_put_purged */
-    /* the log may have lost acknowledged data, and the promise file cannot tell; see STORE_SUSPECT_END */
+    /* The slot is suspect; see store_get_suspect */
     STORE_SLOT_SUSPECT,
     STORE_SLOT_PREDECESSOR,        /* slot 0: the restored cluster, until all configured nodes are added */
     STORE_SLOT_CONSUMERS,          /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
@@ -198,7 +197,7 @@ enum store_slot_key {
     STORE_SLOT_UNUSED,             /* slot 0: a restored node is unused, or was turned away; see members/restored.c */
     STORE_SLOT_ERASED,             /* see store_put_purged */
     STORE_SLOT_ERASED_EVERYWHERE,  /* every node has purged the erasures up to this log index */
-    STORE_SLOT_VALUES_REPLACED,    /* purge marker: a value of this list was replaced, and may have had a name */
+    STORE_SLOT_VALUES_REPLACED,    /* purge marker: a slot value was replaced, and may have had a name */
     STORE_SLOT_SENDERS_DROPPED,    /* log index of the last DROP_SENDERS command that removed user rows */
 };
 /* Stores when this replica was last known to be up to date, as the slot value STORE_SLOT_CURRENT. */
@@ -260,10 +259,10 @@ void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct byt
                             const struct row_user_channel *row);
 void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel);
 void store_remove_user_channels(struct store_batch *batch, uint32_t slot); /* of all users */
-/* Removes the applied state of a slot, before a copy from another node replaces it: messages, channels, deleted ranges,
- * delete records, indexes, dedup rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft
- * log and its configurations, the other slot values and the applied position. The caller sets the position in the same
- * batch. */
+/* Removes the applied state of a slot, before a full install replaces it: messages, channels, deleted ranges, delete
+ * records, indexes, dedup rows, user rows, jobs, proofs, and the slot values in store_replicated_keys (raw.h). It keeps
+ * the Raft log and its configurations, the other slot values and the applied position. The caller sets the position in
+ * the same batch. */
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot);
 
 /* ---- reads: snapshot NULL reads the newest state ------------------------------------------- */
@@ -299,14 +298,12 @@ void store_value_done(struct store_value *value);
 
 /* Errors of all reads: ERR_NOT_FOUND, ERR_CORRUPT (wrong checksum), ERR_DISK_FAILED, ERR_WOULD_WAIT */
 
-/* Reads what this node last saw of another node: the id of its data directory, and its start counter and nonce. */
 MUST_USE enum err store_get_peer(struct store *store, uint64_t node_id, struct row_peer *ret);
 MUST_USE enum err store_get_hard_state(struct store *store, uint32_t slot, struct raftlog_state *ret);
 MUST_USE enum err store_get_entry(struct store *store, uint32_t slot, uint64_t index, struct store_value *value,
                                   struct raftlog_entry *ret);
-/* Returns the bounds of a slot's log. The base is the position before the first entry, or (0, 0) if the log was
- * never compacted. If the log is empty, *ret_last is the base. If an unapplied entry is lost, *ret_last is the index
- * before that entry. */
+/* Returns the bounds of a slot's log. The base is (0, 0) if the log was never compacted. If the log is empty, *ret_last
+ * is the base. If an unapplied entry is lost, *ret_last is the index before that entry. */
 MUST_USE enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t *ret_base_index,
                                    uint64_t *ret_base_term, uint64_t *ret_last);
 MUST_USE enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -331,8 +328,7 @@ MUST_USE enum err store_get_channel(struct store *store, const struct store_snap
 MUST_USE enum err store_get_delete_record(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                           uint64_t log_index, struct store_value *value, struct row_delete_record *ret);
 
-/* Looks in one generation for the dedup row of a send, to find out whether the send is a retry. `id` is its
- * row_dedup_id. */
+/* Looks in one generation for the dedup row of a send. `id` is its row_dedup_id. */
 MUST_USE enum err store_get_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   uint64_t generation, struct channel channel, struct hash128 id,
                                   struct row_dedup *ret);
@@ -353,8 +349,8 @@ MUST_USE enum err store_find_note(struct store *store, const struct store_snapsh
                                   const struct row_delete_record *like, uint64_t from_index, uint64_t below_index,
                                   bool last, struct store_value *value, struct row_delete_record *ret);
 /* Finds out whether a delete request is a repetition, so that the caller need not record it twice. Sets *ret to whether
- * a note (record_is_note) at log index from_index or later has the same channel, ranges, demand, operator and reason as
- * `request`. Of a series, only the last note counts. */
+ * a note at log index from_index or later has the same channel, ranges, demand, operator and reason as `request`. Of a
+ * series, only the last note counts. */
 MUST_USE enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          const struct row_delete_record *request, uint64_t from_index, bool *ret);
 /* Finds the channel's message with the highest seq <= `seq`, and sets *ret_seq to its seq. The search can be slow after
@@ -395,8 +391,8 @@ struct store_iter *store_iter_slot_deleted(struct store *store, const struct sto
 struct store_iter *store_iter_delete_log(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          const struct channel *channel, uint64_t from, uint64_t to);
 /* Iterates over the index that lists the slot's delete records by channel, and returns the record of each index row.
- * The consistency check uses this to verify the index. snapshot must not be NULL: the index and the records must be
- * read in the same state. */
+ * The check uses this to verify the index. snapshot must not be NULL: the index and the records must be read in the
+ * same state. */
 struct store_iter *store_iter_delete_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
 /* The index from seqs to delete records (delete_log.c). The iterator has no accessors: it only counts and verifies
  * rows. */
@@ -406,7 +402,7 @@ uint64_t store_count_delete_blocks(const struct row_delete_record *row); /* rows
  * the size of the record. Replicas must agree on the result (msg/work.h). */
 uint64_t store_delete_record_bytes(const struct row_delete_record *row);
 uint64_t store_count_range_blocks(struct range range); /* the most rows that a range has in the index by seq */
-/* The index of edited messages, for the seqs in [from, to]. */
+/* The index of edited messages, for the seqs in [from, to]. It has one row for each, with its last edit. */
 struct store_iter *store_iter_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct channel channel, uint64_t from, uint64_t to);
 /* The index of edited messages, for all channels of the slot. store_iter_channel is not available. */
@@ -467,7 +463,7 @@ struct promise_row {
     uint64_t last_index, last_term; /* highest log position acknowledged to another node */
 };
 struct promise;
-/* Returns the store's promise file. The store owns it. */
+/* The store owns the result. */
 struct promise *store_promise(struct store *store);
 /* Checks that the slot still has the term, the vote and the last entry that this node has acknowledged (its promise).
  * store_open does the same for all slots.
@@ -480,8 +476,8 @@ enum { STORE_SUSPECT_END = 1, STORE_SUSPECT_ALL = 2 };
 /* Sets *ret to whether the slot is suspect because a start has found the whole promise file missing.
  * Errors: as store_get_slot_value, except ERR_NOT_FOUND */
 MUST_USE enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret);
-/* Sets *ret to whether the slot is *suspect*: its Raft log may have lost acknowledged data, and the promise file cannot
- * tell. Errors: as store_get_slot_value, except ERR_NOT_FOUND */
+/* Sets *ret to whether the slot's Raft log may have lost acknowledged data, and the promise file cannot tell. Its
+ * replica is then suspect (src/raft/README.md). Errors: as store_get_slot_value, except ERR_NOT_FOUND */
 MUST_USE enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret);
 void promise_get(const struct promise *promise, uint32_t slot, struct promise_row *ret);
 
@@ -531,8 +527,8 @@ struct store_sizes store_get_sizes(struct store *store);
 
 /* Sets the *reserve*: the disk space that compactions and purges must leave free. Values below 8 MiB count as 8 MiB. */
 void store_keep_free(struct store *store, uint64_t bytes);
-/* Returns whether the reserve (store_keep_free) would stay free after writing `bytes` of rows and flushing all rows
- * in memory to a table, and after a compaction that is running. */
+/* Returns whether the reserve would stay free after writing `bytes` of rows and flushing all rows in memory to a table,
+ * and after a compaction that is running. */
 bool store_has_space(struct store *store, uint64_t bytes);
 /* Removes the unfinished tables of a store that is not open. Works on a full disk. Errors: as store_open */
 MUST_USE enum err store_remove_leftovers(const char *dir, struct why *why);

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the ttl index (ttl.h), which finds the expired messages of a channel without reading all its
- * messages. Each message with a ttl has a row in STORE_INDEXES. The key has the channel, the time of expiry and the
- * seq; the value has the ttl in seconds. */
+/* Writes and reads the ttl index, which finds the expired messages of a channel without reading all its messages. */
 #include "store/ttl.h"
 
 #include "store/internal.h"
@@ -101,8 +99,7 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
     const struct engine_ops *ops = store->engine->ops;
     struct store_key start, end;
 
-    /* The answer is in the first key between the end of the channel `after` and the end of the slot's index. key_ttls
-     * gives the prefix of one channel's keys, or with NULL the prefix of the whole index. */
+    /* The answer is in the first key between the end of the channel `after` and the end of the slot's index. */
     if (after.id.len > 0) {
         key_ttls(&start, slot, &after);
         key_end_of_prefix(&start);
@@ -126,7 +123,6 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
     return close_err == OK ? err : close_err;
 }
 
-/* The visitor of store_find_ttl: sets the bool *arg at the first row, and stops. */
 static bool set_found(void *arg, const struct row_ttl *row)
 {
     (void)row;
