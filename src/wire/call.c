@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes REQUEST and RESPONSE frames (call.h), which carry the requests that one node forwards to another.
- * request_fields and response_fields define the formats. */
+/* Encodes and decodes REQUEST and RESPONSE frames. request_fields and response_fields define the formats. */
 #include "wire/call.h"
 
 #include "base/codec.h"
@@ -33,7 +32,7 @@ static void request_fields(struct codec *codec, struct call_request *request)
     codec_check(codec, request->kind != 0);
     codec_u8(codec, &request->hops, WIRE_HOPS_MAX);
     codec_u32(codec, &request->slot, SLOTS_MAX - 1);
-    codec_u32(codec, &request->deadline_ms, UINT32_MAX); /* the time left */
+    codec_u32(codec, &request->deadline_ms, UINT32_MAX);
     codec_block(codec, &request->body, call_max_body_bytes());
     codec_block(codec, &request->request_id, ORIGIN_ID_MAX_BYTES);
     codec_block(codec, &request->trace_id, ORIGIN_TRACE_BYTES);
@@ -79,7 +78,7 @@ static void response_fields(struct codec *codec, struct call_response *response)
 void call_encode_response(struct buf *buf, const struct call_response *response)
 {
     assert(response->leader <= WIRE_NODE_ID_MAX && response->served_by <= WIRE_NODE_ID_MAX);
-    assert(response->err != OK || response->served_by != 0); /* a success names the node that has executed the call */
+    assert(response->err != OK || response->served_by != 0);
     assert(response->result.len <= call_max_body_bytes());
 
     struct call_response truncated = *response;

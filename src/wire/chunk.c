@@ -24,14 +24,12 @@ size_t chunk_max_value_bytes(void)
     return WIRE_BODY_MAX_BYTES - HEAD_MAX_BYTES - WIRE_ROW_KEY_MAX_BYTES;
 }
 
-/* Stores value as a little-endian number of len bytes. */
 static void put_le(uint8_t *at, uint64_t value, size_t len)
 {
     for (size_t i = 0; i < len; i++)
         at[i] = (uint8_t)(value >> (8 * i));
 }
 
-/* Returns the checksum of a ROWS chunk, as the comment at the top of the file defines it. */
 static uint32_t checksum_of(const struct chunk *chunk)
 {
     uint8_t head[32];
@@ -98,14 +96,12 @@ static void config_field(struct codec *codec, struct raft_config *config)
     buf_done(&encoded);
 }
 
-/* Writes or reads an END chunk, which the sender sends after all rows. */
 static void end_fields(struct codec *codec, struct chunk_end *end)
 {
     CODEC_NUMBERS(codec, &end->number, &end->target.term, &end->target.index, &end->config_pos.term,
                   &end->config_pos.index);
     config_field(codec, &end->config);
 
-    /* The receiver verifies its copy with a hash of the slot's data, and with the number of rows in each family. */
     codec_hash(codec, &end->digest);
     codec_u8(codec, &end->counts_count, WIRE_COUNTS_MAX);
     for (uint8_t i = 0; i < end->counts_count; i++)
@@ -183,7 +179,6 @@ bool chunk_out_is_empty(const struct chunk_out *out)
 
 void chunk_out_end(struct chunk_out *out, struct bytes cursor, struct buf *buf)
 {
-    /* chunk_out_add has collected the encoded rows in out->rows, and counted them. Set the remaining fields. */
     struct chunk_rows *fields = &out->head.rows;
     fields->cursor = cursor;
     fields->rows = buf_bytes(&out->rows);

@@ -23,7 +23,6 @@ struct header {
     uint8_t bytes[COMMAND_HEADER_BYTES - 4];
 };
 
-/* Copies the header of an encoded command, without the checksum in its middle. */
 static struct header header_without_crc(const uint8_t *encoded)
 {
     struct header ret;
@@ -32,8 +31,6 @@ static struct header header_without_crc(const uint8_t *encoded)
     return ret;
 }
 
-/* Returns the checksum of an encoded command: that of its body, continued over the header without its checksum
- * field. */
 static uint32_t checksum_of(struct bytes encoded)
 {
     struct header header = header_without_crc(encoded.data);
@@ -50,14 +47,12 @@ static uint32_t crc_change(struct header difference)
            crc32c_more(0, bytes_of(zeros.bytes, sizeof(zeros.bytes)));
 }
 
-/* Stores value as a little-endian number of len bytes. */
 static void store_le(uint8_t *at, uint64_t value, size_t len)
 {
     for (size_t i = 0; i < len; i++)
         at[i] = (uint8_t)(value >> (8 * i));
 }
 
-/* Returns the little-endian number of len bytes at `at`. */
 static uint64_t load_le(const uint8_t *at, size_t len)
 {
     uint64_t value = 0;
@@ -68,7 +63,6 @@ static uint64_t load_le(const uint8_t *at, size_t len)
 
 /* ---- checks --------------------------------------------------------------------------------- */
 
-/* Returns the flags that a command of this kind may have. */
 static uint16_t allowed_flags(uint8_t kind)
 {
     switch (kind) {
@@ -112,7 +106,6 @@ static enum err check_original(const struct command *command, const struct comma
     return fields_check(original_fields(original), why);
 }
 
-/* Validates an APPEND: the number of its parts and messages, and each channel, message and original. */
 static enum err check_append(const struct command *command, struct why *why)
 {
     const struct command_append *append = &command->append;
@@ -232,7 +225,6 @@ static enum err check_delete_job(const struct command_delete_job *job, struct wh
     return err == OK ? check_origin(&job->origin, why) : err;
 }
 
-/* Validates the length of each user id. */
 static enum err check_users(const struct bytes *users, uint32_t count, struct why *why)
 {
     for (uint32_t i = 0; i < count; i++)
@@ -278,7 +270,6 @@ static enum err check_drop_senders(const struct command_drop_senders *drop, stru
     return err == OK ? channel_check(drop->channel, why) : err;
 }
 
-/* Validates a PROOF: purged <= erased <= applied must hold. */
 static enum err check_proof(const struct command_proof *proof, struct why *why)
 {
     if (proof->erased > proof->applied)
@@ -352,8 +343,7 @@ static uint8_t options_of(const struct command_part *part)
     return options;
 }
 
-/* Writes or reads one part of an APPEND: a channel, optional preconditions on that channel (the "expect" fields), and
- * the messages to store if these hold. A reader accepts at most messages_max messages. */
+/* A reader accepts at most messages_max messages. */
 static void part_fields(struct codec *codec, struct command_part *part, uint32_t messages_max)
 {
     codec_channel(codec, &part->channel, /* may_be_none */ false);
@@ -399,8 +389,6 @@ static void append_fields(struct codec *codec, struct command_append *append)
     }
 }
 
-/* Writes or reads a DELETE. A planned delete comes from a retention limit. It also has the state of the channel for
- * which it was planned, because it applies only if that state still holds. */
 static void delete_fields(struct codec *codec, struct command_delete *delete_, bool is_planned)
 {
     codec_channel(codec, &delete_->channel, /* may_be_none */ false);
@@ -437,21 +425,15 @@ static void forget_fields(struct codec *codec, struct command_forget *forget)
 {
     codec_channel(codec, &forget->channel, /* may_be_none */ false);
 
-    /* `users` lists the users as of the log index planned_at. name_key is a random key for the hash that replaces the
-     * name. */
     CODEC_NUMBERS(codec, &forget->planned_at, &forget->name_key);
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, user_element_fields);
-    codec_bool(codec, &forget->has_more_users); /* the list is incomplete, so the channel stays for now */
+    codec_bool(codec, &forget->has_more_users);
 
-    /* These fields go into the record of the delete. That record lacks the channel's name, but must tell which
-     * consumers it concerns. token_prefix is a prefix of the name, to which the caller's access token was limited.
-     * foreign_consumers lists consumers that do not follow the channel. */
     fields_codec(codec, delete_origin_fields(&forget->origin));
     codec_block(codec, &forget->token_prefix, CHANNEL_ID_MAX_BYTES);
     codec_block(codec, &forget->foreign_consumers, FOREIGN_CONSUMERS_MAX_BYTES);
 }
 
-/* Writes or reads a DROP_SENDERS: the users who have no message left in a channel up to through_seq. */
 static void drop_senders_fields(struct codec *codec, struct command_drop_senders *drop)
 {
     codec_channel(codec, &drop->channel, /* may_be_none */ false);
@@ -459,7 +441,6 @@ static void drop_senders_fields(struct codec *codec, struct command_drop_senders
     CODEC_ARRAY(codec, drop->users, drop->users_count, DROP_SENDERS_MAX, user_element_fields);
 }
 
-/* Writes or reads one element of a DROP_TTLS: a message, and the time at which it was to expire. */
 static void ttl_fields(struct codec *codec, struct command_ttl *row)
 {
     codec_channel(codec, &row->channel, /* may_be_none */ false);
@@ -488,7 +469,7 @@ static void edit_fields(struct codec *codec, struct command_edit *edit)
 {
     codec_channel(codec, &edit->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &edit->seq, &edit->expected_version);
-    codec_fixed(codec, edit->salt, sizeof(edit->salt)); /* random bytes for the hash of the message */
+    codec_fixed(codec, edit->salt, sizeof(edit->salt));
     codec_u8(codec, &edit->payload_encoding, /* max */ PAYLOAD_JSON);
     codec_block(codec, &edit->payload, MESSAGE_PAYLOAD_MAX_BYTES);
     fields_codec(codec, delete_origin_fields(&edit->origin));
@@ -497,7 +478,7 @@ static void edit_fields(struct codec *codec, struct command_edit *edit)
 /* Writes or reads the body of a command, whose kind and flags must be set. */
 static void body_fields(struct codec *codec, struct command *command)
 {
-    struct command_set_retention *limits = &command->set_retention; /* used only for COMMAND_SET_RETENTION */
+    struct command_set_retention *limits = &command->set_retention;
     switch (command->kind) {
     case COMMAND_APPEND:
         append_fields(codec, &command->append);
@@ -604,7 +585,7 @@ struct blob *command_encode(const struct command *command)
 
 void command_set_time(struct blob *encoded, uint64_t time_ms)
 {
-    assert(command_kind_of(blob_bytes(encoded)) != 0); /* 0: not a command */
+    assert(command_kind_of(blob_bytes(encoded)) != 0);
 
     struct header old_header = header_without_crc(encoded->data);
     store_le(encoded->data + OFFSET_TIME, time_ms, 8);
@@ -614,8 +595,6 @@ void command_set_time(struct blob *encoded, uint64_t time_ms)
     for (size_t i = 0; i < sizeof(difference.bytes); i++)
         difference.bytes[i] = old_header.bytes[i] ^ new_header.bytes[i];
 
-    /* Computing the checksum anew would read the whole body. A CRC allows a shortcut: which of its bits flip depends
-     * only on which bits of the input have flipped. */
     uint32_t crc = (uint32_t)load_le(encoded->data + OFFSET_CRC, 4);
     store_le(encoded->data + OFFSET_CRC, crc ^ crc_change(difference), 4);
 }

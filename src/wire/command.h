@@ -1,13 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Log commands, the payload of DATA entries. A command contains every time and random number that is needed to apply
- * it, so that all replicas get the same result. README.md describes the bodies. Thread: any.
- *
- *   0  u8   version (COMMAND_VERSION)
- *   1  u8   kind
- *   2  le16 flags
- *   4  le32 crc32c of the body, then of the header's other 12 bytes
- *   8  le64 time, ms since 1970; the leader sets it (command_set_time)
- *   16      body */
+ * it, so that all replicas get the same result. README.md describes the format. Thread: any. */
 #ifndef WIRE_COMMAND_H
 #define WIRE_COMMAND_H
 
@@ -30,7 +23,7 @@ enum command_kind {
     COMMAND_APPEND = 1,
     COMMAND_DELETE = 2,
     COMMAND_DEDUP_GENERATION = 3, /* starts a new generation and drops expired ones */
-    COMMAND_RAISE_FLOOR = 4,      /* removes the records of deletes up to a log index, the floor */
+    COMMAND_RAISE_FLOOR = 4,      /* removes the delete records up to a log index */
     COMMAND_CHECK = 5,            /* every replica computes the digest of its rows at this index */
     COMMAND_SET_RETENTION = 6,
     COMMAND_MEMBERS = 7,       /* replaces the member table (members.h); only in slot 0 */
@@ -104,11 +97,11 @@ static inline bool command_original_is_import(const struct command_original *ori
     return original->seq != 0 || original->import_position.count != 0;
 }
 
-/* A *part* of an append: the messages of one channel, in order. */
+/* A part of an append has the messages of one channel, in order. */
 struct command_part {
     struct channel channel;
-    /* Optional preconditions: the messages are stored only if the channel has this last seq, and this delete_version
-     * (its number of deletes and edits). */
+    /* Optional preconditions: the messages are stored only if the channel has this last seq, and this
+     * delete_version. */
     bool has_expected_last_seq, has_expected_delete_version;
     uint64_t expected_last_seq, expected_delete_version;
     bool expects_message; /* precondition: the channel has a message that is not deleted */

@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds frames, and splits a received byte stream into frames (frame.h).
+/* Encodes and verifies frames.
  *
  * The length of a frame must be used before the checksum can be verified, because the checksum covers the body. So
  * each kind has a maximum length, and the buffer grows with the received data, not with the announced length. At
- * worst, a wrong length stalls the connection until it times out.
- *
- * A connection begins with a handshake of HELLO frames; only after it does the reader accept other kinds. */
+ * worst, a wrong length stalls the connection until it times out. */
 #include "wire/frame.h"
 
 #include <string.h>
@@ -103,7 +101,6 @@ enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *
     return OK;
 }
 
-/* Appends the body of a CLOCK frame. struct frame_clock explains the fields. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock)
 {
     buf_put_le64(body, clock->asked_ms);
@@ -215,8 +212,8 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
         return err;
     }
 
-    /* A peer that is not yet in this node's list of members is admitted only to deliver a newer list. So skip its
-     * frames that are too large to be such a list. For all other peers, skip_above_bytes is 0. */
+    /* A peer that is not yet in this node's member table is admitted only to deliver a newer table. So skip its frames
+     * that are too large for that. For all other peers, skip_above_bytes is 0. */
     if (reader->skip_above_bytes != 0 && body_len > reader->skip_above_bytes)
         reader->bytes_to_skip = FRAME_HEADER_BYTES + (size_t)body_len;
     bool is_skipped = reader->bytes_to_skip > 0;
@@ -243,10 +240,8 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
 
-    /* Normally this loop runs once. It repeats only if the reader is set to ignore large frames (skip_above_bytes), and
-     * read_frame meets one. read_frame then returns no frame, and sets bytes_to_skip to the frame's size. The next
-     * round discards these bytes, and reads the following frame. Bytes of the large frame that have not arrived yet are
-     * discarded by later calls.
+    /* Normally this loop runs once. It repeats to discard a frame above skip_above_bytes, whose remaining bytes later
+     * calls discard.
      *
      * Whenever read_frame returns a frame or an error, bytes_to_skip is 0, so the loop ends. */
     enum err err;

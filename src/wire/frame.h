@@ -1,15 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Frames, the messages of a connection between two nodes.
- *
- *   0  le32 magic "LETH"
- *   4  u8   version
- *   5  u8   kind
- *   6  le16 flags
- *   8  le32 length of the body
- *   12 le32 crc32c of the first 12 bytes and the body
- *   16      body
- *
- * Not thread-safe. */
+/* Builds frames, and splits received bytes into frames. README.md describes the format. Not thread-safe. */
 #ifndef WIRE_FRAME_H
 #define WIRE_FRAME_H
 
@@ -69,7 +59,7 @@ struct frame_clock {
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);
-/* Decodes the body of a CLOCK frame, with which a node tells a peer its time and when the last backups ended.
+/* Decodes the body of a CLOCK frame.
  * Errors: ERR_BAD_FORMAT  the body has the wrong length; *ret is overwritten even then */
 MUST_USE enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the handshake that begins a connection between two nodes: the frames HELLO and HELLO_REPLY
- * (hello.h). This file checks only their form; net/greet.c decides whether to accept the peer. */
+/* Encodes and decodes the frames HELLO and HELLO_REPLY. This file checks only their form; net/greet.c decides whether
+ * to accept the peer. */
 #include "wire/hello.h"
 
 #include "base/channel.h"
@@ -51,8 +51,6 @@ static bool is_valid_hello(const struct hello *hello)
     return hello->starts.len <= HELLO_STARTS_MAX * HELLO_START_BYTES && hello->starts.len % HELLO_START_BYTES == 0;
 }
 
-/* Writes or reads a HELLO. `to` and to_name say whom it expects to reach. All other fields describe the sender's
- * side. */
 static void hello_fields(struct codec *codec, struct hello *hello)
 {
     codec_u16(codec, &hello->version_min, UINT16_MAX);
@@ -82,8 +80,6 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_check(codec, is_valid_hello(hello));
 }
 
-/* Writes or reads a HELLO_REPLY: whether the connection is accepted, the protocol version that it will use, and the
- * HELLO of the replying node. */
 static void reply_fields(struct codec *codec, struct hello_reply *reply)
 {
     codec_err(codec, &reply->err);

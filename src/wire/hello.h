@@ -29,7 +29,7 @@ struct hello {
     uint64_t incarnation;                     /* random number of the data directory */
     uint64_t boot;                            /* start counter */
     uint8_t nonce[HELLO_NONCE_BYTES];         /* random number of this start */
-    uint32_t feature_level;                   /* of the build, see node/node.h */
+    uint32_t feature_level;                   /* of the build (level.h) */
     uint32_t slot_count;
     struct cluster_identity identity;        /* none: the data directory of the sender is empty */
     struct bytes cluster_id;                 /* borrowed; 1-128 bytes, printable UTF-8 */
@@ -50,8 +50,8 @@ struct hello_reply {
 
 /* Appends a HELLO frame to buf. Asserts that `hello` is valid. */
 void hello_encode(struct buf *buf, const struct hello *hello);
-/* Appends a HELLO_REPLY frame to buf, with which a node accepts or refuses a peer's HELLO. The reason for a refusal
- * (reply->text) is truncated if it is too long. Asserts that the other fields are valid. */
+/* Appends a HELLO_REPLY frame to buf. The reason for a refusal (reply->text) is truncated if it is too long. Asserts
+ * that the other fields are valid. */
 void hello_encode_reply(struct buf *buf, const struct hello_reply *reply);
 /* These functions decode the body of a HELLO or HELLO_REPLY frame. *ret points into body.
  * Errors: ERR_BAD_FORMAT  invalid data: close the connection */

@@ -1,10 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares, formats and encodes the identity of a cluster (identity.h). Nodes store the identity and send it when they
- * connect, so that nodes of different clusters never exchange data.
- *
- * A restore from a backup makes a new cluster. It keeps the second half of the number, so the old and the new cluster
- * can recognize each other as relatives. It chooses a new first half, the id of the history, by which readers notice
- * the restore. */
+/* Compares, formats and encodes the identity of a cluster. */
 #include "wire/identity.h"
 
 #include <stdio.h>
@@ -82,7 +77,6 @@ static struct date date_of(uint64_t days)
     return (struct date){.year = year, .month = month, .day = (unsigned)days + 1};
 }
 
-/* Formats an identity for people: the first half of the number in hex, and the day on which the cluster began. */
 struct cluster_identity_text cluster_identity_text(const struct cluster_identity *identity)
 {
     enum { DAY_MS = 86400000, DAYS_MAX = 2932896 /* 9999-12-31 */ };

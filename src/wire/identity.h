@@ -55,14 +55,13 @@ struct cluster_identity_text cluster_identity_text(const struct cluster_identity
 /* Encodes or decodes an identity as a part of another format. */
 void cluster_identity_fields(struct codec *codec, struct cluster_identity *identity);
 
-/* Encodes the database row in which a data directory records its cluster (STORE_SLOT_CLUSTER). If this node has
- * founded the cluster together with other nodes that had no data, `founders` is the table of these first members.
- * It is empty if the cluster began with existing data, or if this node was added later. */
+/* Encodes the slot value STORE_SLOT_CLUSTER. If this node has founded the cluster together with other nodes that had no
+ * data, `founders` is the table of these first members. It is empty if the cluster began with existing data, or if this
+ * node was added later. */
 void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity,
                                  const struct members *founders);
-/* Decodes the database row in which a node records which cluster it belongs to. *ret gets the cluster's identity.
- * *ret_founders gets the members that have founded the cluster, or an empty table if the row does not list them. The
- * caller frees *ret_founders with members_done.
+/* Decodes that slot value. *ret_founders gets the members that have founded the cluster, or an empty table if the row
+ * does not list them. The caller frees *ret_founders with members_done.
  * Errors: ERR_BAD_FORMAT, ERR_WRONG_FORMAT  damaged or invalid data */
 MUST_USE enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret,
                                               struct members *ret_founders, struct why *why);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The feature level: the version of the commands, calls and formats that a build can read. Thread: any. */
+/* The feature level of this build (src/node/README.md, "Upgrades"). Thread: any. */
 #ifndef WIRE_LEVEL_H
 #define WIRE_LEVEL_H
 

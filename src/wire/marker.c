@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the marker of an unfinished install (marker.h). Format: u8 version, u8 kind; le64 session, term,
- * from, base; le64 term and index of the target, then of the configuration; the configuration as wire/config.h encodes
- * it, with its checksum. */
+/* Encodes and decodes the install marker. Format: u8 version, u8 kind; le64 session, term, from, base; le64 term and
+ * index of the target, then of the configuration; the configuration as wire/config.h encodes it, with its checksum. */
 #include "wire/marker.h"
 
 #include "wire/config.h"

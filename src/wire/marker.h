@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The marker that is stored while an install is unfinished. As long as a slot has a marker, its rows are not a
- * consistent state. The marker has what the Raft core must know after a restart. Thread: any. */
+/* The format of the install marker (STORE_SLOT_INSTALLING). As long as a slot has one, its rows are not a consistent
+ * state. The marker has what the Raft core must know after a restart. Thread: any. */
 #ifndef WIRE_MARKER_H
 #define WIRE_MARKER_H
 
@@ -14,9 +14,9 @@ struct marker {
     node_id from;   /* the leader that sends the install */
 };
 
-/* Appends the marker to buf, in the form in which a replica stores it during an install. */
+/* Appends the encoded marker to buf. */
 void marker_encode(struct buf *buf, const struct marker *marker);
-/* Decodes a stored marker that marker_encode has written. Errors: ERR_CORRUPT  the marker is damaged */
+/* Errors: ERR_CORRUPT  the marker is damaged */
 MUST_USE enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why);
 
 /* Returns the marker for a replica that is removed from this node. It forces a full install if the slot returns. */

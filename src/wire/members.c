@@ -105,7 +105,6 @@ bool members_is_live(const struct members_row *row)
     return row != NULL && row->state != MEMBERS_REMOVED;
 }
 
-/* Whether the node is in the replica set. */
 bool members_has(const struct members_replica_set *replica_set, node_id id)
 {
     return wire_ids_have(replica_set->ids, replica_set->count, id);
@@ -121,7 +120,7 @@ static void printable_string_field(struct codec *codec, char *value, size_t size
     codec_check(codec, utf8_is_valid(text) && !utf8_has_control(text));
 }
 
-/* Writes or reads the row of one member. The name may be empty, because a node that runs alone needs none. */
+/* The name may be empty, because a node that runs alone needs none. */
 static void row_fields(struct codec *codec, struct members_row *row)
 {
     codec_u64(codec, &row->id, WIRE_NODE_ID_MAX);
@@ -144,14 +143,12 @@ static void replica_set_fields(struct codec *codec, struct members_replica_set *
         codec_u64(codec, &replica_set->ids[i], WIRE_NODE_ID_MAX);
 }
 
-/* Writes or reads the state that a member had before an operation. */
 static void previous_row_fields(struct codec *codec, struct members_was *was)
 {
     codec_u64(codec, &was->id, WIRE_NODE_ID_MAX);
     codec_u8(codec, &was->state, /* max */ MEMBERS_LEAVING);
 }
 
-/* Writes or reads the replica set that a slot had before an operation. */
 static void previous_replica_set_fields(struct codec *codec, struct members_moved *moved)
 {
     codec_u32(codec, &moved->slot, SLOTS_MAX - 1);
@@ -167,13 +164,11 @@ static void operation_fields(struct codec *codec, struct members_operation *oper
         return;
 
     codec_u8(codec, &operation->what, UINT8_MAX);
-    CODEC_NUMBERS(codec, &operation->revision);               /* of the table that the operation has created */
+    CODEC_NUMBERS(codec, &operation->revision);
     codec_u64(codec, &operation->node, WIRE_NODE_ID_MAX);     /* the member that it adds or changes */
     codec_u64(codec, &operation->replaced, WIRE_NODE_ID_MAX); /* the member that `node` replaces, or 0 */
     CODEC_NUMBERS(codec, &operation->started_ms, &operation->ended_ms);
 
-    /* A cancellation restores these values from before the operation: the number of replicas per slot (0 if it is
-     * unchanged), the states of the members, and the replica sets of the slots. */
     codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
     CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, previous_row_fields);
     CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, previous_replica_set_fields);

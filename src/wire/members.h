@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The member table: the nodes of a cluster, and the nodes that should hold each slot. It is replicated as a value of
- * slot 0 (COMMAND_MEMBERS), and sent to all other nodes. The members of a slot at a given moment are those of its Raft
- * configuration; src/node changes them until they match the table. members_fields in members.c has the format.
+/* The member table: the nodes of a cluster, and the nodes that should hold each slot. It is replicated as a slot value
+ * of slot 0 (COMMAND_MEMBERS), and sent to all other nodes. src/node changes each slot's Raft configuration until it
+ * matches the table. members_fields in members.c has the format.
  * Thread: any. */
 #ifndef WIRE_MEMBERS_H
 #define WIRE_MEMBERS_H

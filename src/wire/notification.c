@@ -9,7 +9,6 @@ static void change_fields(struct codec *codec, struct wire_change *change)
     CODEC_NUMBERS(codec, &change->channel, &change->index);
 }
 
-/* Writes or reads the part of a notification that is about one slot. */
 static void slot_fields(struct codec *codec, struct wire_slot_notification *notification)
 {
     codec_u32(codec, &notification->slot, SLOTS_MAX - 1);

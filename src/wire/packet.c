@@ -128,8 +128,6 @@ static void install_fields(struct packet_codec *frame, struct raft_install *inst
     buf_done(&encoded);
 }
 
-/* Encodes one log entry: its kind, the increase of its term over that of the previous entry (previous_term), and its
- * payload, which may be empty. */
 static void write_entry(struct codec *codec, const struct raft_entry *entry, raft_term previous_term)
 {
     assert(entry->kind >= RAFT_ENTRY_EMPTY && entry->kind <= RAFT_ENTRY_CONFIG);
@@ -182,7 +180,7 @@ static void read_entry(struct packet_codec *frame, struct raft_pos previous_pos,
 }
 
 /* Writes or reads the log entries that a leader sends in a packet. packet->pos is the position just before the first of
- * them. frame->entries_left is how many more entries the whole frame may have. */
+ * them. */
 static void entries_fields(struct packet_codec *frame, struct raft_packet *packet)
 {
     struct codec *codec = &frame->codec;
@@ -297,7 +295,6 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     assert(packet->entries_count <= WIRE_PACKET_ENTRIES_MAX);
     assert(packet->entries_count == 0 || packet->entries != NULL);
 
-    /* The frame is full when it reaches its limit of packets, of entries or of bytes. */
     size_t body_bytes = out->buf->len - out->frame_offset - FRAME_HEADER_BYTES;
     if (out->packets_count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX)
         return false;
@@ -367,8 +364,7 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
 
     packet_in_done(&in);
 
-    /* The codec records only that it has failed. If a Raft configuration in a packet was the cause, config_err has the
-     * reason, so that an unknown version is not reported as damage. */
+    /* An unknown version of a configuration must not be reported as damage. */
     if (frame.config_err == ERR_WRONG_FORMAT)
         return why_set(why, ERR_WRONG_FORMAT, "packet %u of %u has a configuration of an unknown version", read_count,
                        count);
