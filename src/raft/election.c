@@ -57,7 +57,6 @@ bool election_is_fit(const struct raft *raft)
     return raft->log.durable == raft->log.last;
 }
 
-/* Callback for quorum_vote. Returns a voter's answer in the running campaign: 1 for yes, -1 for no, 0 for none yet. */
 static int ballot_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
@@ -76,8 +75,6 @@ static void request_vote(struct raft *raft, node_id voter)
 
     struct raft_packet *packet = out_packet(raft, pre ? RAFT_PREVOTE : RAFT_VOTE, voter);
 
-    /* The reply repeats the number of the campaign, so that late replies to an earlier one can be ignored.
-     * RAFT_TRANSFER tells the voter that the current leader has asked for this election. */
     packet->number = raft->campaign;
     packet->pos = raft_log_last(&raft->log);
     if (raft->campaign_transfer)
@@ -120,7 +117,7 @@ void election_start(struct raft *raft, bool pre, bool transfer)
         election_count(raft, raft->self, /* yes */ true);
 }
 
-/* Counts a candidate's vote for itself, if that vote is durable by now. Called after each finished write. */
+/* Counts a candidate's vote for itself, if that vote is durable by now. */
 void election_count_own_vote(struct raft *raft)
 {
     bool is_vote_durable = !raft->hard_dirty && raft->hard_state_seq <= raft->durable_seq;
@@ -181,8 +178,6 @@ void election_check_quorum(struct raft *raft)
         return;
     raft->check_elapsed = 0;
 
-    /* Count the contacts like an election: a peer votes yes if it has sent something since the last check
-     * (`active`). */
     enum quorum_vote heard = quorum_vote(member_config(raft), contact_ballot_of, raft);
     for (uint32_t i = 0; i < raft->peers_count; i++)
         raft->peers[i].active = false;

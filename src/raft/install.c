@@ -42,7 +42,7 @@ void install_send_offer(struct raft *raft, struct progress *p)
     packet->commit = raft->commit;
     packet->install = p->install;
     if (p->must_install_full)
-        packet->flags |= RAFT_ORDERED; /* the peer must accept even if its log has the target */
+        packet->flags |= RAFT_ORDERED;
 }
 
 void raft_install_offer(struct raft *raft, node_id to, const struct raft_install *install)
@@ -84,8 +84,6 @@ void install_succeed(struct raft *raft, struct progress *p, raft_index target_in
     p->match = target_index;
     p->next = target_index + 1;
 
-    /* Remember the peer's start counter with `match`. If the peer later lacks these entries and has a higher counter,
-     * the leader knows that it has lost them in a restart. */
     p->match_boot = p->boot;
     end_install(p);
 
@@ -96,7 +94,6 @@ void install_succeed(struct raft *raft, struct progress *p, raft_index target_in
 
 void install_fail(struct raft *raft, struct progress *p)
 {
-    /* The delay before the next attempt doubles with each failure, up to a limit. */
     uint32_t shift = MIN(p->failures, FAILURES_SHIFT_MAX);
     p->failures++;
     p->retry_tick = raft->tick + ((uint64_t)raft->options.heartbeat_ticks << shift);
@@ -119,7 +116,6 @@ void raft_install_failed(struct raft *raft, node_id to, uint64_t session)
     install_fail(raft, p);
 }
 
-/* The argument of match_without. */
 struct excluded_peer {
     const struct raft *raft;
     node_id peer;
@@ -142,8 +138,7 @@ enum err raft_order_install(struct raft *raft, node_id peer)
         return ERR_IGNORED;
 
     /* The peer acknowledges nothing during the install. So the other voters must form a majority that has all committed
-     * entries, or the group could stop permanently. others_index is the last entry that a majority has if the peer is
-     * not counted. */
+     * entries, or the group could stop permanently. */
     struct excluded_peer excluded = {raft, peer};
     raft_index others_index = quorum_index(member_config(raft), match_without, &excluded);
     if (others_index == 0 || others_index < raft->commit) /* 0: there is no majority without the peer */

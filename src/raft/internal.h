@@ -168,7 +168,7 @@ uint64_t state_up_to_date_tick(const struct raft *raft);
 void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat);
 void state_applied(struct raft *raft); /* call it after raft->applied has increased */
 void state_set_commit(struct raft *raft, raft_index commit);
-void state_try_end_amnesia(struct raft *raft); /* ends amnesia if the log has caught up */
+void state_try_end_amnesia(struct raft *raft);
 
 /* ---- election.c ------------------------------------------------------------------------------ */
 /* Whether this node may campaign now: it is a voter, is willing to lead, is healthy, and its whole log is durable. */
@@ -231,7 +231,7 @@ void read_refuse_all(struct raft *raft);
 /* Fails the reads that this follower has sent to a leader which it no longer follows. */
 void read_refuse_forwards(struct raft *raft);
 void read_tick(struct raft *raft);
-void read_free_arrays(struct raft *raft); /* frees the arrays of raft->reads */
+void read_free_arrays(struct raft *raft);
 
 /* ---- transfer.c ---------------------------------------------------------------------------------- */
 /* Sends TAKE_OVER if a transfer is running and its target has the whole log. */

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The in-memory view of a Raft log (log.h).
  *
- * Terms never decrease along a log. So the array `trail`, with one element for each run (the consecutive entries of one
- * term), gives the term of every entry.
+ * Terms never decrease along a log. So the array `trail`, with one element for each term, gives the term of every
+ * entry.
  *
- * Sizes are stored as running totals (`sums`), so the size of a range is the difference of two numbers.
- *
- * When entries are overwritten while they are being written, the finished write must not make the new entries count
- * as durable. So raft_log_truncate lowers `high` in all pending writes. */
+ * Sizes are stored as running totals (`sums`), so the size of a range is the difference of two numbers. */
 #include "raft/log.h"
 
 #include <stdlib.h>
@@ -19,7 +16,6 @@
 enum { SUMS_MIN = 64, PENDING_MIN = 8, TRAIL_MIN = 4 }; /* the first capacities of the arrays */
 enum { SUMS_KEEP = 4096 }; /* a larger array of sums is freed when all entries are applied */
 
-/* Returns the element of the ring log->sums that belongs to the entry at index. */
 static uint64_t *sum_at(const struct raft_log *log, raft_index index)
 {
     return &log->sums[index & (log->sums_capacity - 1)];
@@ -73,7 +69,6 @@ static void push_run(struct raft_log *log, raft_term term, raft_index first)
     log->trail[log->trail_count++] = (struct raft_trail_run){term, first};
 }
 
-/* Builds the view from `boot`, which describes what was on disk when the node started. */
 void raft_log_init(struct raft_log *log, const struct raft_boot *boot)
 {
     memset(log, 0, sizeof(*log));
@@ -188,7 +183,6 @@ void raft_log_truncate(struct raft_log *log, raft_index from)
     }
 }
 
-/* Returns the last index of run number `run`. */
 static raft_index run_end(const struct raft_log *log, uint32_t run)
 {
     return run + 1 < log->trail_count ? log->trail[run + 1].first - 1 : log->last;
@@ -228,18 +222,16 @@ bool raft_log_survives(const struct raft_log *log, struct raft_pos target)
     return !has_applied_beyond && raft_log_term(log, target.index) == target.term;
 }
 
-/* Called when all rows of an install have arrived. They reflect all entries up to `target`, so the target becomes the
- * base of the log. */
+/* The target of a finished install becomes the base of the log. */
 void raft_log_install(struct raft_log *log, struct raft_pos target)
 {
-    /* If the log contains the target, and no later entry was applied, the entries after the target can stay. */
     if (raft_log_survives(log, target)) {
         raft_log_compact(log, target.index);
         raft_log_raise_floor(log, target.index);
         return;
     }
 
-    /* Otherwise drop all entries. The log starts again at the target, empty. */
+    /* Drop all entries. The log starts again at the target, empty. */
     log->trail_count = 0;
     log->pending_count = 0;
     free(log->sums);
@@ -255,7 +247,6 @@ void raft_log_install(struct raft_log *log, struct raft_pos target)
 
 void raft_log_issue_ticket(struct raft_log *log, uint64_t seq, raft_index high)
 {
-    /* If the ring is full, move its elements to the start of one with twice the size. */
     if (log->pending_count == log->pending_capacity) {
         uint32_t capacity = log->pending_capacity == 0 ? PENDING_MIN : log->pending_capacity * 2;
         struct raft_log_pending *bigger = alloc_array(capacity, sizeof(*bigger));

@@ -23,7 +23,7 @@ struct raft_log {
     /* sums[i & mask]: total payload size of the entries up to i, for i in [floor, last] */
     uint64_t *sums; /* owned; NULL until the first entry */
     uint32_t sums_capacity;
-    /* Sizes are known only above the *floor*: the applied index, or base if that is higher. */
+    /* The applied index, or base if that is higher. Sizes are known only above it. */
     raft_index floor;
     uint64_t floor_sum; /* if sums is NULL: the total payload size up to floor */
 
@@ -52,14 +52,13 @@ void raft_log_compact(struct raft_log *log, raft_index to);
 bool raft_log_survives(const struct raft_log *log, struct raft_pos target);
 void raft_log_install(struct raft_log *log, struct raft_pos target);
 
-/* Adds a pending write: once the disk write with the ticket `seq` has finished, all entries up to `high` are
- * durable. */
+/* Adds a pending write. */
 void raft_log_issue_ticket(struct raft_log *log, uint64_t seq, raft_index high);
 void raft_log_persisted(struct raft_log *log, uint64_t seq);
 /* Returns the ticket that makes the entry durable: 0 if it is durable, UINT64_MAX if no ticket covers it yet. */
 uint64_t raft_log_ticket_of(const struct raft_log *log, raft_index index);
 
-/* Moves the floor up to `to`, the new applied index. The sizes of the entries up to there are no longer known. */
+/* Raises log->floor to `to`, the new applied index. */
 void raft_log_raise_floor(struct raft_log *log, raft_index to);
 /* Returns the total payload size of the entries from + 1 to `to`. Requires from >= floor. */
 uint64_t raft_log_bytes(const struct raft_log *log, raft_index from, raft_index to);

@@ -130,8 +130,7 @@ void member_enter_config(const struct raft_config *from, const struct raft_confi
     struct raft_config next;
     copy_voters_and_learners(&next, target);
 
-    /* If more than one voter changes, the old and the new majorities may not overlap (thesis 4.3). So make the
-     * configuration joint. */
+    /* If more than one voter changes, the old and the new majorities may not overlap (thesis 4.3). */
     if (count_changed_voters(from, target) > 1) {
         memcpy(next.voters_old, from->voters, sizeof(next.voters_old));
         next.voters_old_count = from->voters_count;
@@ -246,9 +245,6 @@ static void add_peer_record(struct raft *raft, struct progress *records, uint32_
         *to = *p;
         p->inflights = NULL; /* to->inflights owns this memory now */
     } else {
-        /* A peer may be removed and added again while its old replies are still under way. Replies carry the record_id,
-         * so give the new record a different one: the log index of the current configuration. The old replies are then
-         * ignored. */
         progress_init(to, id, /* record_id */ member_config_pos(raft).index, raft->log.last, raft->tick);
     }
     to->learner = !member_is_voter(member_config(raft), id);
@@ -271,8 +267,7 @@ void member_rebuild_peers(struct raft *raft)
     for (uint8_t i = 0; i < config->learners_count; i++)
         add_peer_record(raft, records, &count, config->learners[i]);
 
-    /* Free the old records and their `inflights` arrays. A peer that stays keeps its array: add_peer_record has moved
-     * the array to the new record, and left NULL in the old one. */
+    /* Free the old records. */
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
     free(raft->peers);
@@ -288,7 +283,6 @@ void member_rebuild_peers(struct raft *raft)
 }
 
 /* ---- changes ------------------------------------------------------------------------------------------ */
-/* Appends a CONFIG entry to the leader's log. */
 static void propose_config(struct raft *raft, const struct raft_config *config)
 {
     /* The entry only points to its configuration, and is written to disk after this call has returned. So store a
@@ -305,7 +299,6 @@ static bool is_change_pending(const struct raft *raft)
     return member_config_pos(raft).index > raft->commit || member_is_joint(member_config(raft));
 }
 
-/* Whether two configurations that are not joint have the same voters and learners. */
 static bool has_same_members(const struct raft_config *a, const struct raft_config *b)
 {
     return count_changed_voters(a, b) == 0 && a->learners_count == b->learners_count &&

@@ -14,13 +14,11 @@ enum {
     OUT_KEEP_PACKETS = 16 /* the same for packets */
 };
 
-/* Returns the outbox that collects the next update. */
 static struct outbox *filling(struct raft *raft)
 {
     return &raft->out[raft->filling];
 }
 
-/* Returns the array, reallocated if it has no space for one more element. */
 static void *grow_if_full(void *array, uint32_t count, uint32_t *capacity, size_t size)
 {
     if (count < *capacity)
@@ -120,8 +118,7 @@ void out_truncate(struct raft *raft, raft_index from)
         out->truncate_from = from;
 }
 
-/* Lists the result of a linearizable read in the next update. tag is the driver's id of the read. If err is OK, the
- * driver may serve the read once `index` is applied. */
+/* Lists the result of a linearizable read in the next update. */
 void out_read_result(struct raft *raft, uint64_t tag, raft_index index, enum err err)
 {
     struct outbox *out = filling(raft);
@@ -238,7 +235,7 @@ static void assign_ticket(struct raft *raft, const struct outbox *out, struct ra
     if (raft->hard_dirty) {
         update->flags |= RAFT_UPDATE_HARD_STATE;
         raft->hard_dirty = false;
-        raft->hard_state_seq = raft->seq; /* the hard state is durable when this write has finished */
+        raft->hard_state_seq = raft->seq;
     }
 
     if (has_entries)
@@ -281,8 +278,7 @@ static struct raft_pos promised_pos(const struct raft *raft)
 
 void raft_take_update(struct raft *raft, struct raft_update *ret_update)
 {
-    /* First create the APPEND packets for the peers, and list the peers that need an install. This work is put off
-     * until now to batch it: ten entries added since the last update can then go to a peer in one APPEND. */
+    /* First create the APPEND packets for the peers, and list the peers that need an install. */
     if (raft->replicate_wanted)
         replicate_all(raft);
     if (raft->installs_due)
@@ -292,7 +288,7 @@ void raft_take_update(struct raft *raft, struct raft_update *ret_update)
     struct raft_update update = {.term = raft->term,
                                  .vote = raft->vote,
                                  .commit = raft->commit,
-                                 .promised = promised_pos(raft), /* how far the log must reach after a restart */
+                                 .promised = promised_pos(raft),
                                  .truncate_from = out->truncate_from,
                                  .entries = out->entries,
                                  .packets = out->packets,

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tracks how much of the Raft log a peer has, and decides how much more the leader may send to it. The leader keeps one
- * record (struct progress) for each peer, in one of these states.
+/* The leader's record of a peer (struct progress) is in one of these states.
  *
  * PROBE: the leader does not know how far the logs match. It sends one APPEND, and the next only after a reply to
  * that APPEND or to a heartbeat.
@@ -34,8 +33,7 @@ void progress_init(struct progress *p, node_id peer, uint64_t record_id, raft_in
     /* A leader steps down if too few peers are active. A new peer has had no time to reply, so it starts as active. */
     p->active = true;
 
-    /* The peer's status reports how long it takes to catch up with the leader. Start the first measurement (round),
-     * which ends when the peer has the entry `last`. UINT32_MAX means that there is no result yet. */
+    /* Start the first catch-up round. */
     p->round_goal_index = last;
     p->round_start_tick = tick;
     p->round_ticks = UINT32_MAX;
@@ -150,7 +148,6 @@ void progress_sent(struct progress *p, raft_index first, raft_index last, uint64
 {
     assert(p->state == RAFT_REPLICATE && first == p->next && last >= first);
 
-    /* p->inflights is a ring buffer. If it is full, move its elements to the start of one with twice the size. */
     if (p->inflight_count == p->inflight_capacity) {
         uint32_t capacity = p->inflight_capacity == 0 ? INFLIGHT_MIN : p->inflight_capacity * 2;
         struct inflight *bigger = alloc_array(capacity, sizeof(*bigger));
@@ -212,8 +209,7 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
     }
 }
 
-/* Measures how long the peer takes to catch up. A round ends when the peer has all entries that the leader had at
- * its start. The next round then begins, with `last`, the leader's last index, as its goal. */
+/* The next round has `last`, the leader's last index, as its goal. */
 void progress_time_catch_up(struct progress *p, raft_index last, uint64_t tick)
 {
     if (p->match < p->round_goal_index)

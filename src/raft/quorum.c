@@ -11,7 +11,6 @@ uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_inde
     if (count == 0)
         return UINT64_MAX;
 
-    /* Sort the indexes of the voters by insertion. */
     for (uint8_t i = 0; i < count; i++) {
         uint64_t index = index_of(arg, voters[i]);
         uint8_t at = i;
@@ -51,7 +50,6 @@ uint64_t quorum_index(const struct raft_config *config, quorum_index_of *index_o
     if (config->voters_count == 0)
         return 0;
 
-    /* Without old voters, `old` is UINT64_MAX, so only the current voters count. */
     uint64_t current = quorum_majority_index(config->voters, config->voters_count, index_of, arg);
     uint64_t old = quorum_majority_index(config->voters_old, config->voters_old_count, index_of, arg);
     return old < current ? old : current;
@@ -62,7 +60,6 @@ enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of 
     if (config->voters_count == 0)
         return QUORUM_PENDING;
 
-    /* Without old voters, `old` is QUORUM_WON, so only the current voters count. */
     enum quorum_vote current = quorum_majority_vote(config->voters, config->voters_count, ballot_of, arg);
     enum quorum_vote old = quorum_majority_vote(config->voters_old, config->voters_old_count, ballot_of, arg);
     if (current == QUORUM_LOST || old == QUORUM_LOST)

@@ -30,7 +30,6 @@ void raft_options_init(struct raft_options *options, slot_id slot, node_id self,
                                      .disk_low_mb = 1024};
 }
 
-/* Loads the configurations that were on disk when the node started. */
 static void load_configs(struct raft *raft, const struct raft_boot *boot)
 {
     assert(boot->configs_count > 0);
@@ -42,8 +41,7 @@ static void load_configs(struct raft *raft, const struct raft_boot *boot)
 
 /* Checks at the start whether the disk has lost something that this node had acknowledged to others.
  *
- * The driver records the acknowledged term, vote and last entry in the promise file, and passes them in
- * boot->promised_*. If the state loaded from the log is behind them, or the log is damaged, the node starts in amnesia
+ * If the state loaded from the log is behind boot->promised_*, or the log is damaged, the node starts in amnesia
  * (R19). */
 static void detect_amnesia(struct raft *raft, const struct raft_boot *boot)
 {
@@ -78,7 +76,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->options = *options;
     raft->self = options->self;
     raft->rng = rng_of(options->seed);
-    raft->tick = 1; /* in the fields that record a tick, 0 means never */
+    raft->tick = 1;
     raft->may_lead = RAFT_LEAD_YES;
     raft->disk_free_mb = UINT32_MAX; /* plenty, until the driver reports the real value */
 
@@ -134,12 +132,11 @@ void raft_free(struct raft *raft)
 }
 
 /* ---- time ------------------------------------------------------------------------------------------ */
-/* Advances the timers of this node's role by one tick. */
 static void tick_once(struct raft *raft)
 {
     raft->tick++;
     if (raft->reads.forwards_count > 0)
-        read_tick(raft); /* times out the reads that were forwarded to the leader */
+        read_tick(raft);
 
     if (raft->role != RAFT_LEADER) {
         election_tick(raft);
@@ -242,7 +239,6 @@ static bool is_reply(enum raft_packet_kind kind)
            kind == RAFT_HEARTBEAT_REPLY || kind == RAFT_INSTALL_REPLY || kind == RAFT_READ_REPLY;
 }
 
-/* Whether only a leader sends packets of this kind. */
 static bool is_leader_only(enum raft_packet_kind kind)
 {
     return kind == RAFT_APPEND || kind == RAFT_HEARTBEAT || kind == RAFT_INSTALL || kind == RAFT_TAKE_OVER;
@@ -283,7 +279,6 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
     if (raft->amnesia && (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE))
         return ERR_IGNORED;
 
-    /* The reply repeats the fields that identify the request. out_reply adds the current term. */
     struct raft_packet *reply = out_reply(raft, kind, packet);
     reply->flags |= RAFT_REFUSED;
     reply->pos = packet->pos;
@@ -315,8 +310,8 @@ static bool accept_term(struct raft *raft, const struct raft_packet *packet)
     if (packet->kind == RAFT_PREVOTE_REPLY && !(packet->flags & RAFT_REFUSED))
         return true;
 
-    /* The packet has a higher term, so this node becomes a follower (thesis 3.3). The sender of a TAKE_OVER is giving
-     * up its leadership, and is not recorded as the leader. */
+    /* The packet has a higher term. The sender of a TAKE_OVER is giving up its leadership, and is not recorded as the
+     * leader. */
     bool sender_leads = is_leader_only(packet->kind) && packet->kind != RAFT_TAKE_OVER;
     state_become_follower(raft, packet->term, sender_leads ? packet->from : 0);
     return true;
@@ -366,8 +361,7 @@ enum err raft_receive(struct raft *raft, const struct raft_packet *packet)
     if (!accept_term(raft, packet))
         return ERR_IGNORED;
 
-    /* A term has at most one leader (thesis 3.4). So ignore a packet that claims a second leader of this term: only
-     * a fault can cause it. */
+    /* Ignore a packet that claims a second leader of this term: only a fault can cause it. */
     bool sender_leads = is_leader_only(packet->kind) && packet->term == raft->term;
     bool another_leads = raft->role == RAFT_LEADER || (raft->leader != 0 && raft->leader != packet->from);
     if (sender_leads && another_leads)

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Raft for one group. The driver (src/node) calls a function for each event, and then takes an update.
+/* Raft for one group. README.md says what the driver must do.
  *
- * The algorithm is that of Diego Ongaro, "Consensus: Bridging Theory and Practice", 2014; comments refer to its
- * sections ("thesis 3.5") and to the safety rules in src/raft/README.md ("R2"). The module is deterministic: it has
- * no clock, I/O or threads, and the same options, stored state (struct raft_boot) and events give the same updates.
- * One thread owns a group. */
+ * Comments refer to the sections of Ongaro's thesis ("thesis 3.5") and to the safety rules in README.md ("R2"). One
+ * thread owns a group. */
 #ifndef RAFT_RAFT_H
 #define RAFT_RAFT_H
 
@@ -90,8 +88,8 @@ enum raft_update_flag {
     RAFT_UPDATE_SYNC = 4, /* the update's write needs an fsync */
     RAFT_UPDATE_ROLE = 8,
     RAFT_UPDATE_CONFIG = 16,
-    /* Begin the install `install_in`: store its marker (the record that an install is running), then fetch the rows.
-     * If the stored marker has the same session, continue after the last row that was stored. */
+    /* Begin the install `install_in`: store the install marker, then fetch the rows. If the stored marker has the same
+     * session, continue after the last row that was stored. */
     RAFT_UPDATE_INSTALL_IN = 32,
     RAFT_UPDATE_INSTALLED = 64, /* an install has finished: base, config and applied are new */
     RAFT_UPDATE_LEADER = 128    /* the known leader changed */
@@ -264,7 +262,6 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
 /* Sets whether this node is willing to lead, and its free disk space. With RAFT_LEAD_NO a leader transfers the
  * leadership, or steps down. */
 void raft_may_lead(struct raft *raft, enum raft_may_lead may_lead, uint32_t disk_free_mb);
-/* Changes disk_low_mb of the options. */
 void raft_set_disk_low(struct raft *raft, uint32_t disk_low_mb);
 /* Sets whether the rows of this replica are damaged. A leader with damaged rows gives up the leadership. */
 void raft_quarantine(struct raft *raft, bool yes);

@@ -18,8 +18,7 @@
 #include "base/alloc.h"
 #include "raft/internal.h"
 
-/* Reports the result of a read: in the next update if this node asked, else in a READ_REPLY to the node that did.
- * That packet has the index in its field `commit`. */
+/* Reports the result of a read: in the next update if this node asked, else in a READ_REPLY to the node that did. */
 static void answer_read(struct raft *raft, const struct read_wait *wait, raft_index index, enum err err)
 {
     if (wait->from == raft->self) {
@@ -46,7 +45,6 @@ static uint64_t answered_round_of(const void *arg, node_id voter)
     return p == NULL ? 0 : p->answered_read_round;
 }
 
-/* Whether a majority has answered the heartbeats of the running round. */
 static bool is_round_confirmed(const struct raft *raft)
 {
     return quorum_index(member_config(raft), answered_round_of, raft) >= raft->reads.round_number;
@@ -89,7 +87,6 @@ void read_advance(struct raft *raft)
     if (raft->role != RAFT_LEADER)
         return;
 
-    /* Until this leader has committed an entry of its term, its commit index may be too low (R16). */
     if (!replicate_has_own_term_commit(raft))
         return;
 
@@ -184,7 +181,6 @@ enum err recv_read(struct raft *raft, const struct raft_packet *packet)
         return OK;
     }
 
-    /* No round is needed if the commit index is up to date (R16), and the sender and this leader are a majority. */
     if (replicate_has_own_term_commit(raft) && is_confirmed_by(raft, packet)) {
         answer_read(raft, &wait, raft->commit, OK);
         /* The follower serves the read only after it has applied the log up to this index. For that, its own commit
@@ -193,14 +189,13 @@ enum err recv_read(struct raft *raft, const struct raft_packet *packet)
         return OK;
     }
 
-    /* The read must wait for a round of heartbeats. It is refused if too many reads are waiting. */
     if (queue_read(raft, wait) != OK)
         answer_read(raft, &wait, /* index */ 0, ERR_NO_LEADER);
     return OK;
 }
 
-/* On a follower, passes the leader's answer to the driver, and removes the read from `forwards`. The reply has the
- * read's index in its field `commit`. Returns ERR_IGNORED if the read no longer waits. */
+/* On a follower, passes the leader's answer to the driver, and removes the read from `forwards`. Returns ERR_IGNORED if
+ * the read no longer waits. */
 enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct raft_reads *reads = &raft->reads;

@@ -46,8 +46,7 @@ static void acknowledge(struct raft *raft, const struct raft_packet *request, ra
     reply->wait_seq = out_ticket_of(raft, index);
 }
 
-/* Refuses an APPEND. hint is the last entry at which this log can match the leader's. The reply's field `commit` does
- * not have the commit index: it tells the leader how far this node is about to apply its log. */
+/* Refuses an APPEND. hint is the last entry at which this log can match the leader's. */
 static void refuse_append(struct raft *raft, const struct raft_packet *request, struct raft_pos hint)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
@@ -59,7 +58,6 @@ static void refuse_append(struct raft *raft, const struct raft_packet *request, 
         reply->flags |= RAFT_INSTALLING; /* with install.session 0, this flag asks the leader for a full install */
 }
 
-/* log.floor is the last applied entry, so this measures the entries that are committed and not applied. */
 uint64_t raft_backlog_bytes(const struct raft *raft)
 {
     return raft_log_bytes(&raft->log, raft->log.floor, raft->commit);
@@ -74,7 +72,7 @@ bool raft_has_backlog(const struct raft *raft)
  * towards the limit: uncommitted entries cannot be applied, and may need later entries to become committed. */
 static bool is_overloaded(const struct raft *raft)
 {
-    raft_index unapplied_count = raft->commit - raft->log.floor; /* log.floor is the last applied entry */
+    raft_index unapplied_count = raft->commit - raft->log.floor;
     return unapplied_count >= raft->options.unapplied_max_entries || raft_has_backlog(raft);
 }
 
@@ -147,8 +145,7 @@ static void enter_amnesia_if_told(struct raft *raft, const struct raft_packet *p
     raft->hard_dirty = true; /* forces a write, which stores `promised` for the next start */
 }
 
-/* Whether an install has ended, and the driver has not yet taken the update that stores its result. APPENDs are
- * ignored until it has. */
+/* Whether an install has ended, and the driver has not yet taken the update that stores its result. */
 static bool is_install_unwritten(const struct raft *raft)
 {
     return raft->out[raft->filling].install_ends;
@@ -175,8 +172,7 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
     state_hear_leader(raft, packet);
     enter_amnesia_if_told(raft, packet);
 
-    /* Nothing is appended during an install (R17B), or to a damaged log. Each refusal carries a hint for the leader:
-     * the last entry at which the two logs can match. */
+    /* Nothing is appended during an install (R17B), or to a damaged log. */
     if (raft->installing || raft->suspect) {
         refuse_append(raft, packet, raft_log_last(&raft->log));
         return OK;
@@ -217,14 +213,12 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
     state_hear_leader(raft, packet);
     enter_amnesia_if_told(raft, packet);
 
-    /* Adopt the commit index. state_hear_commit also uses it to track when this replica was last up to date, which
-     * tells how stale a local read can be. A node skips both while it cannot apply entries. */
+    /* A node that cannot apply entries ignores the commit index. */
     if (!raft->installing && !raft->suspect) {
         follow_commit(raft, packet->commit);
         state_hear_commit(raft, packet);
     }
 
-    /* In a reply, `commit` is the last entry that this node is ready to apply, or 0 if none is waiting. */
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
     reply->commit = last_to_apply(raft);
     reply->tick = raft->tick;
@@ -240,7 +234,7 @@ static void reset_if_peer_restarted(struct raft *raft, struct progress *p, const
     if (p->boot == packet->from_boot)
         return;
 
-    bool restarted = p->boot != 0; /* 0: this leader has had no reply from the peer before */
+    bool restarted = p->boot != 0;
     p->boot = packet->from_boot;
     p->applied = packet->applied;
     p->peer_tick = 0; /* the peer's clock restarts with its process */
@@ -323,20 +317,17 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
         return NULL;
     reset_if_peer_restarted(raft, p, packet);
 
-    p->active = true; /* the peer has replied within this election timeout */
+    p->active = true;
     p->heard_tick = raft->tick;
     p->has_reported_disk = true;
     p->disk_free_mb = packet->disk_free_mb;
     if (packet->applied > p->applied)
         p->applied = packet->applied;
 
-    /* Note whether the peer is still applying its log: a delta install waits for that to end (install.c). The peer
-     * reports this in heartbeat replies and in refusals of APPENDs, where `commit` is the last entry that it is about
-     * to apply (0: none). */
+    /* A delta waits while the peer is still applying its log (install.c). */
     p->is_applying = packet->commit > packet->applied;
 
-    /* handle_reply_flags updates p->amnesia and p->forgot. Compare them before and after, to see whether the peer has
-     * just regained the entries that it had lost. */
+    /* The reply may show that the peer has regained the entries that it had lost. */
     bool had_lost_entries = p->amnesia || p->forgot;
     handle_reply_flags(raft, p, packet);
     bool has_recovered = had_lost_entries && !p->amnesia && !p->forgot;
@@ -355,8 +346,7 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
 {
     /* Detect a peer whose disk has lost data: the peer has acknowledged an entry, has restarted, and now lacks that
      * entry. Only the answer to the latest probe counts, because other refusals may be outdated. Such a peer no longer
-     * counts towards a majority (R19), and its acknowledgements are void. forgot_to keeps the last acknowledged index,
-     * so that the leader can tell the peer what it has lost. */
+     * counts towards a majority (R19), and its acknowledgements are void. */
     bool answers_probe = p->state == RAFT_PROBE && packet->pos.index == p->next - 1;
     bool was_acknowledged = packet->pos.index <= p->match && p->match > 0;
     bool has_restarted = p->boot > p->match_boot;
@@ -385,8 +375,7 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 {
     bool match_grew = progress_ack(p, index);
 
-    /* Unless the reply is outdated, `match` now equals index. Remember the peer's start counter with it. handle_refusal
-     * needs that to recognize a peer that has lost acknowledged entries in a restart. */
+    /* Unless the reply is outdated, `match` now equals index. handle_refusal needs the peer's start counter with it. */
     if (index >= p->match)
         p->match_boot = p->boot;
 
@@ -405,7 +394,6 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
         progress_replicate(p);
     raft->replicate_wanted = true;
 
-    /* Measure how long the peer takes to get the leader's latest entries. */
     progress_time_catch_up(p, raft->log.last, raft->tick);
 
     if (match_grew) {
@@ -414,8 +402,7 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
     }
 }
 
-/* On the leader, handles the acknowledgement or refusal of an APPEND. A reply whose `number` is not p->record_id is
- * ignored: it is from before the peer was removed from the group and added again (R20). */
+/* On the leader, handles the acknowledgement or refusal of an APPEND. */
 enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct progress *p = recv_from_peer(raft, packet);
@@ -442,7 +429,7 @@ static void ask_for_acknowledgement(struct raft *raft, const struct progress *p)
 {
     raft_index last_sent = p->next - 1;
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
-    packet->number = p->record_id; /* the reply repeats it */
+    packet->number = p->record_id;
     packet->pos = (struct raft_pos){raft_log_term(&raft->log, last_sent), last_sent};
     packet->commit = raft->commit;
     packet->first = p->next;
@@ -486,8 +473,6 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
     if (p == NULL)
         return ERR_IGNORED;
 
-    /* Keep the time on the peer's clock. The next heartbeat returns it, so that the peer can tell that heartbeat's
-     * age. */
     p->peer_tick = packet->tick;
 
     /* `echo` is the time on this leader's clock at which it sent the heartbeat. Record that the peer still followed

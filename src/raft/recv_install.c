@@ -2,10 +2,9 @@
 /* The receiver's side of an install, and the leader's handling of the receiver's replies.
  *
  * During an install the node keeps its term, vote and log, so it votes and replies to heartbeats. It does not start
- * elections, acknowledge entries, apply or serve reads. A marker, which records that the install is running, is
- * durable before the node accepts the offer, and so before the first row changes. At the end, one write replaces the
- * log's base, the configuration and the applied index. Each reply is sent only after the marker or that write is
- * durable (R14).
+ * elections, acknowledge entries, apply or serve reads. The install marker is durable before the node accepts the
+ * offer, and so before the first row changes. At the end, one write replaces the log's base, the configuration and the
+ * applied index. Each reply is sent only after the marker or that write is durable (R14).
  *
  * A repeated or late offer must not start a finished install again. The sessions of a leader increase, so an offer
  * is ignored if its session is not higher than the last one in this term. */
@@ -19,8 +18,7 @@ static bool has_target(const struct raft *raft, struct raft_pos target)
     return target.index <= raft->verified && raft_log_term(&raft->log, target.index) == target.term;
 }
 
-/* Adds an INSTALL_REPLY about this session to the next update. While raft->installing is set, the reply gets the flag
- * RAFT_INSTALLING. */
+/* Adds an INSTALL_REPLY about this session to the next update. */
 static struct raft_packet *add_install_reply(struct raft *raft, const struct raft_packet *packet, uint64_t session)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_INSTALL_REPLY, packet);
@@ -36,7 +34,6 @@ static void ack_target(struct raft *raft, const struct raft_packet *packet)
     reply->wait_seq = out_ticket_of(raft, packet->install.target.index);
 }
 
-/* Tells the leader that this node cannot start the offered install. */
 static void refuse_offer(struct raft *raft, const struct raft_packet *packet)
 {
     struct raft_packet *reply = add_install_reply(raft, packet, packet->install.session);
@@ -78,7 +75,6 @@ static void accept_offer(struct raft *raft, const struct raft_packet *packet)
     raft->installing = true;
     raft->install = packet->install;
 
-    /* Remember the offer, to recognize late copies of it and of earlier offers. */
     raft->install_last_term = raft->term;
     raft->install_last_session = packet->install.session;
 
@@ -206,7 +202,7 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
     struct raft_packet *reply = out_packet(raft, RAFT_INSTALL_REPLY, raft->leader);
     reply->install.session = session;
     reply->to_boot = raft->leader_boot;
-    reply->flags |= out_unfit_flags(raft); /* tells the leader if this node cannot vote or lead */
+    reply->flags |= out_unfit_flags(raft);
 
     if (!ok) {
         /* This attempt has failed (REFUSED), and the node still needs an install (INSTALLING). */

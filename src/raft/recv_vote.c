@@ -19,7 +19,6 @@ static bool is_log_up_to_date(const struct raft *raft, struct raft_pos pos)
     return pos.term > last.term || (pos.term == last.term && pos.index >= last.index);
 }
 
-/* Grants or refuses a PREVOTE or VOTE request. */
 static void send_vote_reply(struct raft *raft, const struct raft_packet *packet, bool yes)
 {
     bool pre = packet->kind == RAFT_PREVOTE;
@@ -51,8 +50,7 @@ static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet
 {
     bool yes = packet->term > raft->term && is_log_up_to_date(raft, packet->pos);
 
-    /* A quarantined node normally does not campaign. But if its log is newer than that of every healthy candidate,
-     * none of them may be able to win. So it counts such refusals, and campaigns after several (election.c). */
+    /* Count the refusal for must_campaign_quarantined in election.c. */
     if (raft->quarantined && !is_log_up_to_date(raft, packet->pos)) {
         raft->refused_prevotes_count++;
         raft->last_refused_candidate = packet->from;
@@ -64,7 +62,6 @@ static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet
     return OK;
 }
 
-/* Handles a PREVOTE or VOTE request. */
 enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
 {
     if (raft->amnesia)
@@ -73,8 +70,7 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
         return recv_prevote(raft, packet);
 
     /* Vote for at most one candidate in a term (thesis 3.4), and for no rival of a known leader of this term. The
-     * chosen candidate gets the vote again if it repeats its request. In any case, the candidate's log, which ends at
-     * packet->pos, must be at least as up-to-date as this one (thesis 3.6.1). */
+     * chosen candidate gets the vote again if it repeats its request. */
     bool is_free_to_vote = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
     bool may_vote = is_free_to_vote || raft->vote == packet->from;
     bool yes = may_vote && raft->role != RAFT_LEADER && is_log_up_to_date(raft, packet->pos);
@@ -97,7 +93,7 @@ enum err recv_vote_reply(struct raft *raft, const struct raft_packet *packet)
     enum raft_role asking_role = is_prevote ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE;
     if (raft->role != asking_role)
         return ERR_IGNORED;
-    if (packet->number != raft->campaign) /* a reply echoes the number of its campaign */
+    if (packet->number != raft->campaign)
         return ERR_IGNORED;
 
     bool yes = !(packet->flags & RAFT_REFUSED);

@@ -3,9 +3,8 @@
  * (thesis 3.5 and 10.2). APPENDs do not wait for the leader's own disk (thesis 10.2.1).
  *
  * An event, such as a new entry, only sets replicate_wanted. APPENDs are created when the driver takes the next update,
- * so that many events share one packet. An APPEND names a range of indexes, and the driver adds the entries. This
- * module does not know the sizes of entries that are already applied. After an APPEND with such entries, the peer gets
- * no more until the driver has reported their size with raft_filled. */
+ * so that many events share one packet. An APPEND names a range of indexes, and the driver adds the entries.
+ * raft_filled in raft.h says how the size of applied entries becomes known. */
 #include "raft/internal.h"
 
 uint64_t replicate_match(const struct raft *raft, node_id voter)
@@ -18,7 +17,6 @@ uint64_t replicate_match(const struct raft *raft, node_id voter)
     return p->match;
 }
 
-/* replicate_match as a callback for quorum_index; arg is the struct raft. */
 static uint64_t match_of(const void *arg, node_id voter)
 {
     return replicate_match(arg, voter);
@@ -181,8 +179,7 @@ static void stream_entries(struct raft *raft, struct progress *p)
         return;
 
     /* The peer lacks only the new commit index, so send it in an APPEND without entries (last < first). The option
-     * lazy_commit postpones that packet, because new entries may soon carry the index anyway. The driver then sees
-     * owes_commit. When it has waited long enough, it calls raft_send_commit, which sets must_send_commit. */
+     * lazy_commit postpones that packet, because new entries may soon carry the index anyway. */
     if (!raft->options.lazy_commit || raft->must_send_commit)
         send_append(raft, p, p->next, p->next - 1, /* bytes_max */ 0);
     else
@@ -210,8 +207,7 @@ static void replicate_peer(struct raft *raft, struct progress *p)
 /* Creates the APPENDs that are due for all peers. Called when the driver takes an update. */
 void replicate_all(struct raft *raft)
 {
-    /* owes_commit says that some peer was not sent the newest commit index. The loop sets it again if that is still
-     * so. */
+    /* The loop sets owes_commit again if necessary. */
     raft->replicate_wanted = raft->owes_commit = false;
     if (raft->role == RAFT_LEADER)
         for (uint32_t i = 0; i < raft->peers_count; i++)
@@ -243,7 +239,6 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool must_be_
     progress_probe(p); /* only to drop the record of APPENDs in flight; the state is set below */
     p->state = p->must_install_full ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
 
-    /* The next update lists the peer for the driver, which prepares the rows and then calls raft_install_offer. */
     p->needs_install = true;
     raft->installs_due = true;
 }
@@ -268,14 +263,8 @@ void replicate_heartbeats(struct raft *raft)
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
 
-        /* The leader and the peer each send values that the other side returns:
-         * - The peer returns `number`. Client reads wait until a majority has returned it, which proves that this node
-         *   still leads (read.c).
-         * - The peer returns `tick`, the leader's clock. The leader then knows that the peer still followed it at that
-         *   time.
-         * - In `echo`, the leader returns the peer's clock from the peer's last reply. The peer then knows that this
-         *   heartbeat was sent after that time. A clock value from before a restart is useless, so to_boot says from
-         *   which run of the peer's process the value comes. */
+        /* struct raft_packet explains number, tick and echo. A tick from before a restart is useless, so to_boot says
+         * from which start of the peer the echo comes. */
         packet->number = raft->reads.round_number;
         packet->to_boot = p->boot;
         packet->tick = raft->tick;
@@ -305,7 +294,6 @@ static void tick_installs(struct raft *raft)
     }
 }
 
-/* Advances the leader's timers for heartbeats and installs by one tick. */
 void replicate_tick(struct raft *raft)
 {
     if (++raft->heartbeat_elapsed >= raft->options.heartbeat_ticks)
@@ -347,8 +335,6 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
         return;
 
     bool was_paused = p->awaits_append_size;
-    /* Replace the planned range and size of the APPEND with the real ones, which ends a pause. If the driver has sent
-     * fewer entries than planned, p->next moves back. */
     progress_filled(p, last, count, bytes);
 
     /* Continue if sending was waiting for this report, or if entries remain, as far as the window allows. */

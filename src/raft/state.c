@@ -35,8 +35,7 @@ void state_set_vote(struct raft *raft, node_id vote)
     raft->hard_dirty = true;
 }
 
-/* Restarts the election timer, with a random timeout of one to two times election_ticks. A test can fix the timeout
- * with pinned_timeout. */
+/* Restarts the election timer, with a random timeout of one to two times election_ticks. */
 void state_reset_timer(struct raft *raft)
 {
     raft->election_elapsed = 0;
@@ -96,8 +95,7 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
     state_set_leader(raft, leader);
 }
 
-/* Begins a campaign: a pre-vote if is_prevote, else an election in a new term. The campaign gets a new number, so that
- * replies to earlier ones are ignored. The caller sends the requests. */
+/* Begins a campaign: a pre-vote if is_prevote, else an election in a new term. The caller sends the requests. */
 void state_become_candidate(struct raft *raft, bool is_prevote)
 {
     assert(raft->role != RAFT_LEADER);
@@ -138,9 +136,8 @@ void state_become_leader(struct raft *raft)
     struct raft_entry empty = {.kind = RAFT_ENTRY_EMPTY};
     replicate_append(raft, &empty, 1);
 
-    /* A quarantined node must not stay the leader. It campaigns only after it had to refuse its vote to a candidate
-     * whose log lacked some of this node's entries. Send the missing entries to the last such candidate, and then hand
-     * the leadership to that candidate. */
+    /* A quarantined node must not stay the leader. It sends the missing entries to the last candidate that it has
+     * refused, and then hands the leadership to that one (must_campaign_quarantined in election.c). */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->last_refused_candidate);
 }
@@ -198,7 +195,6 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     }
 }
 
-/* Called after raft->applied has increased. */
 void state_applied(struct raft *raft)
 {
     if (raft->awaited_tick == 0 || raft->applied < raft->awaited_index)
@@ -217,8 +213,7 @@ void state_set_commit(struct raft *raft, raft_index commit)
     state_try_end_amnesia(raft);
 }
 
-/* Ends amnesia if the log again has everything that this node may have acknowledged (R19). raft->promised is the
- * last entry that it is known to have acknowledged and lost. */
+/* Ends amnesia if the log again has everything that this node may have acknowledged (R19). */
 void state_try_end_amnesia(struct raft *raft)
 {
     if (!raft->amnesia || raft->suspect || raft->leader == 0)

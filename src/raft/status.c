@@ -72,7 +72,6 @@ raft_index raft_shared_index(const struct raft *raft)
     return ret;
 }
 
-/* Copies a peer's progress into the form that raft_status reports. */
 static void fill_peer(const struct raft *raft, const struct progress *p, struct raft_progress_status *ret)
 {
     uint64_t silent_ticks = raft->tick - p->heard_tick;

@@ -15,6 +15,7 @@ typedef uint32_t slot_id;
 
 enum { RAFT_MEMBERS_MAX = 7 };
 
+/* A *log position*: the term and the index of an entry. (0, 0) is the position before the first entry. */
 struct raft_pos {
     raft_term term;
     raft_index index;
