@@ -36,7 +36,6 @@ static char *path_of(const struct raftlog_files *files, uint32_t number)
     return path;
 }
 
-/* Appends the number of each log file in the directory to ret, as a uint32_t. */
 static enum err dir_list(struct raftlog_files *files, struct buf *ret, struct why *why)
 {
     struct file_names names = {0}; /* stays empty if file_list fails */
@@ -67,7 +66,6 @@ static enum err create_file(struct raftlog_files *files, const char *path, int *
     return err == OK ? file_sync_dir(dir, why) : err;
 }
 
-/* Opens the file with this number, or with `creates` makes it. *ret_bytes is its size. */
 static enum err dir_open(struct raftlog_files *files, uint32_t number, bool creates, struct raftlog_file **ret,
                          uint64_t *ret_bytes, struct why *why)
 {
@@ -105,7 +103,6 @@ static enum err dir_remove(struct raftlog_files *files, uint32_t number, struct 
     return err == OK ? file_sync_dir(CONTAINER_OF(files, struct raftlog_dir, files)->path, why) : err;
 }
 
-/* Reads exactly len bytes. A file that ends before them counts as damaged. */
 static enum err dir_read(struct raftlog_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
 {
     size_t got = 0;
@@ -115,7 +112,6 @@ static enum err dir_read(struct raftlog_file *file, void *ret_data, size_t len, 
     return err;
 }
 
-/* Writes bytes, which may be empty, at offset. With sync, then makes all writes to the file durable. */
 static enum err dir_write(struct raftlog_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
 {
     enum err err = OK;
@@ -126,7 +122,6 @@ static enum err dir_write(struct raftlog_file *file, struct bytes bytes, uint64_
     return err;
 }
 
-/* Grows the file to this size in advance, because a sync is slower if the file grows with the write. */
 static enum err dir_extend(struct raftlog_file *file, uint64_t bytes, struct why *why)
 {
     return file_extend(file->fd, bytes, why);
@@ -142,8 +137,7 @@ static bool dir_has_space(struct raftlog_files *files, uint64_t bytes)
     return disk.free_bytes >= bytes + RESERVE_BYTES;
 }
 
-/* Returns the random number that the log mixes into a file's checksums, so that clients cannot forge records. It is
- * an operation so that tests can supply their own numbers. */
+/* This is in struct raftlog_files_ops so that tests can supply their own numbers. */
 static uint64_t dir_new_secret(struct raftlog_files *files)
 {
     (void)files;

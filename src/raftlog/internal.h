@@ -51,9 +51,8 @@ void record_put_end(struct raftlog_batch *batch);
 /* Returns the checksum of a write so far (write_crc), extended by the checksum of its next record (crc). */
 uint32_t record_extend_write_crc(uint32_t write_crc, uint32_t crc);
 /* Makes a batch ready to be written at `file_offset`: fills in its START record, and each record's checksum and tag.
- * Call record_put_end first. secret: the segment's random number. The checksums depend on it, and the tag is its low
- * half. durable: the file offset up to which the log is synced. chain: the checksum of the record before the batch.
- * Returns the checksum of the batch's last record, which is the chain for the next batch. */
+ * Call record_put_end first. durable: the file offset up to which the log is synced. Returns the checksum of the
+ * batch's last record, which is the chain for the next batch. */
 uint32_t record_finish(struct raftlog_batch *batch, uint64_t file_offset, uint64_t secret, uint64_t durable,
                        uint32_t chain);
 /* Appends the header of a segment to buf. */
@@ -71,7 +70,6 @@ uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES]);
  * valid record. Bytes without the segment's tag are rejected from the header alone, so scanning a file for records
  * is cheap. */
 bool record_parse(struct bytes bytes, uint64_t file_offset, uint64_t secret, struct record *ret);
-/* Size of the record whose header this is. */
 uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES]);
 
 /* ---- raftlog.c -------------------------------------------------------------------------------- */
@@ -79,7 +77,7 @@ uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES]);
 struct slot_log {
     struct raftlog_state state;
     uint64_t base, base_term;
-    uint32_t cuts; /* number of truncations of the log's end, modulo 2^31; see detect_missing_cut in raftlog.c */
+    uint32_t cuts; /* number of cuts, modulo 2^31; see detect_missing_cut in raftlog.c */
     /* Owned. file_offsets[first + i] is the file offset of entry base + 1 + i, or 0 if that entry is lost. */
     uint64_t *file_offsets;
     uint32_t first, count, capacity; /* `count` elements of file_offsets are in use, from `first` on */

@@ -2,11 +2,9 @@
 /* Reads the files of the Raft log when it is opened, and builds the index. To apply a record is to update the index
  * from it.
  *
- * The last write may be incomplete (torn), because the machine stopped during it. The log then ends before that
- * write. But each write records how far the log was synced. If a later write shows that an incomplete write had been
- * synced, the disk has lost or changed data. Then all valid records are used, and log->damaged_to says where the
- * damage ends. The caller finds out which entries are missing, with raftlog_find_lost and its own record of what the
- * node has acknowledged. */
+ * README.md, "Start", says how the end of the log is told from damage. After damage, log->damaged_to says where it
+ * ends. The caller finds out which entries are missing, with raftlog_find_lost and its own record of what the node has
+ * acknowledged. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -42,7 +40,6 @@ static uint64_t synced_file_offset_of(const struct record *start)
     return reader_le64(&reader);
 }
 
-/* Returns the checksum of the record that preceded this START record when it was written. */
 static uint32_t chain_of(const struct record *start)
 {
     struct reader reader = reader_of(start->body);
@@ -50,7 +47,6 @@ static uint32_t chain_of(const struct record *start)
     return reader_le32(&reader);
 }
 
-/* Returns the checksum of a whole write, from its END record. */
 static uint32_t write_checksum_of(const struct record *end)
 {
     struct reader reader = reader_of(end->body);
@@ -66,9 +62,8 @@ static bool apply_next_write(struct load *load, bool *ret_is_seal)
     uint32_t checksum = 0;
     bool is_seal = false;
 
-    /* A write begins with a START record that repeats the checksum of the record before it. If the checksums differ,
-     * these bytes are left over from a write that was lost in a crash. The comparison is impossible if the record
-     * before is damaged (is_chain_unknown). */
+    /* If the chain differs, these bytes are left over from a write that was lost in a crash. The comparison is
+     * impossible if the record before is damaged (is_chain_unknown). */
     if (!parse_at(load, end, &record) || record.kind != RECORD_START)
         return false;
     if (!load->is_chain_unknown && chain_of(&record) != load->chain)
@@ -321,7 +316,7 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
 {
     bool has_damaged_header = false;
     enum err err = open_segments(log, &has_damaged_header, why);
-    log->damaged_to = has_damaged_header ? UINT64_MAX : 0; /* UINT64_MAX: damage at an unknown file offset */
+    log->damaged_to = has_damaged_header ? UINT64_MAX : 0;
     if (err != OK || log->segments_count == 0)
         return err;
 

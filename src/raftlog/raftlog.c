@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes and reads the Raft logs of all slots, and keeps track of where each entry is.
- *
- * A batch goes to the end of the last segment. If it does not fit, the segment is sealed, and a new one begins with
- * the base, last index, term, vote and commit index of every slot. So the oldest segment can be removed as soon as
- * no slot has an entry in it. */
+/* Writes and reads the Raft logs of all slots, and keeps track of where each entry is. */
 #include "raftlog/raftlog.h"
 
 #include <stdlib.h>
@@ -45,7 +41,6 @@ static uint32_t generation_of(uint64_t file_offset)
     return (uint32_t)(file_offset >> 32);
 }
 
-/* Returns the part of a file offset that counts within its segment. */
 static uint64_t offset_in_segment(uint64_t file_offset)
 {
     return file_offset & UINT32_MAX;
@@ -139,8 +134,8 @@ static void set_last_index(struct raftlog *log, struct slot_log *slot, uint64_t 
         append_file_offset(log, slot, 0);
 }
 
-/* Removes the entries up to and including `index` from the slot's log in memory, so that `index` becomes the base.
- * `term` is the Raft term of the entry at `index`. Does nothing if the base is higher already. */
+/* Removes the entries up to and including `index` from the slot's log in memory, so that `index` becomes the base. Does
+ * nothing if the base is higher already. */
 static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t term)
 {
     if (index < slot->base)
@@ -207,11 +202,11 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
 
     /* A gap larger than the last argument of set_last_index is treated as damage. */
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
-    case RECORD_ENTRY: /* replaces the entry with this index, and all later ones */
+    case RECORD_ENTRY:
         set_last_index(log, slot, index - 1, GAP_MAX);
         append_file_offset(log, slot, file_offset);
         break;
-    case RECORD_MOVED: /* gives an entry a new file offset, and keeps the later entries */
+    case RECORD_MOVED:
         /* While the log is loaded, this copy can be the first record of the entry, because the segment with the
          * original was deleted. Then extend the slot's index to include it. */
         if (index > last_index_of(slot))
@@ -225,17 +220,17 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         slot->state.commit = reader_le64(&body);
         slot->has_state = true;
         break;
-    case RECORD_CUT: /* removes the entries from this index on */
+    case RECORD_CUT:
         if (index <= last_index_of(slot))
             set_last_index(log, slot, index - 1, /* gap_max */ 0);
         break;
-    case RECORD_BASE: /* removes the entries up to this index */
+    case RECORD_BASE:
         apply_base(log, slot, index, term);
         break;
-    case RECORD_RESET: /* removes all entries; the log continues after this index */
+    case RECORD_RESET:
         drop_all(log, slot, index, term);
         break;
-    case RECORD_BOUNDS: /* begins a segment; sets the slot's base (index, term) and its last index */
+    case RECORD_BOUNDS:
         /* This record overrides the base that was loaded before. apply_base cannot lower a base, but drop_all can. */
         if (index < slot->base)
             drop_all(log, slot, index, term);
@@ -260,11 +255,7 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t file_offs
     }
 }
 
-/* Fills in the `cuts` field in the header of each record, before a batch is written.
- *
- * If disk damage destroyed the record of a cut, the removed entries would come back at the next start. To detect that,
- * each record says how many cuts its slot has had before it. The field has that count in its upper 31 bits. Its lowest
- * bit says whether the record is itself a cut. */
+/* Fills in the `cuts` field in the header of each record, before a batch is written. detect_missing_cut reads it. */
 static void fill_cut_counts(struct raftlog *log, struct buf *records)
 {
     /* A slot's real count and last index change only after the write. So first make working copies of them, batch_cuts
@@ -277,10 +268,7 @@ static void fill_cut_counts(struct raftlog *log, struct buf *records)
         }
     }
 
-    /* Then fill in each field, and update the copies. Three kinds of record are cuts. Each body begins with an index:
-     * - CUT removes the entries from that index on.
-     * - RESET removes all entries, and the log continues after that index.
-     * - ENTRY is a cut if the log already has an entry with that index. */
+    /* Then fill in each field, and update the copies. The body of each kind of cut begins with an index. */
     for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
         const uint8_t *head = records->data + at;
         struct slot_log *slot = slot_of(log, head);
@@ -370,8 +358,7 @@ static enum err seal_last_segment(struct raftlog *log, struct why *why)
     if (log->is_sealed)
         return log->files->ops->write(last->file, BYTES_NONE, log->end, /* sync */ true, why);
 
-    /* Append a batch with just the seal. record_finish fills in the checksums. It returns the checksum that a following
-     * batch would need, but none follows in this segment. */
+    /* Append a batch with just the seal. */
     struct raftlog_batch batch = {0};
     record_put_seal(&batch);
     record_put_end(&batch);
@@ -398,7 +385,7 @@ static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct 
     if (log->first_write.count == 0) /* no slot is in use, but the first write needs a record */
         record_put_bounds(&log->first_write, /* slot */ 0, &(struct raftlog_bounds){0});
     record_put_end(&log->first_write);
-    fill_cut_counts(log, &log->first_write.records); /* completes the header of each record */
+    fill_cut_counts(log, &log->first_write.records);
 
     /* Choose the size of the file. Begin with the normal size, and double it until it is at least needed_bytes. Then,
      * while the disk lacks the space, halve it, as long as the half is large enough and is a whole number of pages. */
@@ -431,10 +418,7 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
         err = seal_last_segment(log, why);
     FAILPOINT("raftlog.sealed");
 
-    /* Write the segment's header and its first batch, log->first_write, which prepare_segment has filled with the state
-     * of all slots. The next synced write will make both durable.
-     *
-     * The checksum of its last record is kept in log->chain, because the next batch must repeat it. */
+    /* Write the segment's header and its first batch. The next synced write will make both durable. */
     if (err == OK) {
         uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
@@ -481,9 +465,8 @@ static bool pop_unneeded_segment(struct raftlog *log, struct segment *ret)
     if (is_unneeded) {
         *ret = log->segments[0];
 
-        /* raftlog_get_generations tells its caller when removed entries are really gone from the disk. A reused file
-         * keeps its old entries until they are overwritten, so remember the generation in which the file was first
-         * used. */
+        /* A reused file keeps its old entries until they are overwritten, so remember the generation in which the file
+         * was first used. */
         if (ret->reused_from == 0)
             ret->reused_from = ret->generation;
 
@@ -510,8 +493,6 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     log->files->ops->close(spare.file);
     enum err err = log->files->ops->remove(log->files, spare.number, why);
 
-    /* A spare that was once a segment still has that segment's bytes. spare_reused_from records their generation, so
-     * that raftlog_get_generations can tell how old the oldest data on the disk is. Those bytes go with the file. */
     mutex_lock(&log->lock);
     log->spare_reused_from = 0;
     mutex_unlock(&log->lock);
@@ -546,11 +527,9 @@ static bool fits_in_last_segment(const struct raftlog *log, size_t bytes)
     return last != NULL && !log->is_sealed && log->end + bytes + SEAL_BYTES <= last->bytes;
 }
 
-/* Called before a write of `bytes` at the log's end. Makes later syncs faster by writing zeros ahead of it.
- *
- * The first write to a block also changes the file's metadata, which a sync must then write too. So a short write
- * that enters a new zone (ZONE_BLOCKS blocks) fills the rest of the zone with zeros, and the next syncs write only
- * data. Long writes skip this: they need few syncs per zone, and would write each byte twice.
+/* Before a short write of `bytes` at the log's end that enters a new zone (ZONE_BLOCKS blocks), fills the rest of the
+ * zone with zeros (README.md, "Writes"). Long writes skip this: they need few syncs per zone, and would write each byte
+ * twice.
  *
  * Each block is written separately. After a larger write, Linux can cache the zone as one large page, and some file
  * systems then write all of it with each sync. */
@@ -591,7 +570,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     if (!fits_in_last_segment(log, bytes))
         err = begin_segment(log, bytes, why);
     if (err == OK)
-        err = write_zeros_ahead(log, bytes, why); /* only makes later syncs faster */
+        err = write_zeros_ahead(log, bytes, why);
     if (err != OK)
         return err;
 
@@ -600,10 +579,8 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     if (sync && bytes == 0 && file_offset == log->durable)
         return OK; /* there is nothing to write, and nothing to sync */
 
-    /* Note in each record how many cuts its slot has had, so that a restart notices if a cut's record is destroyed. */
     fill_cut_counts(log, &batch->records);
 
-    /* Fill in the checksums. record_finish returns the chain for the next batch. */
     uint32_t chain = log->chain;
     if (bytes > 0)
         chain = record_finish(batch, file_offset, last->secret, log->durable, log->chain);
@@ -630,7 +607,6 @@ enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sy
 {
     assert(!log->read_only);
     mutex_lock(&log->write_lock);
-    /* To limit the cost of moves, they may copy only as many bytes as ordinary writes have added. */
     log->move_budget_bytes += (int64_t)batch->records.len;
     enum err err = write_locked(log, batch, sync, why);
     mutex_unlock(&log->write_lock);
@@ -731,8 +707,8 @@ static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *
 }
 
 /* Reads a part of the oldest segment into `data` with one disk read, so that a move need not read each entry
- * separately. `chunks` has one element for every CHUNK_BYTES of the segment. Reads chunks[from] to chunks[to - 1], and
- * points each of them at its bytes in `data`. Returns the number of bytes read.
+ * separately. Reads chunks[from] to chunks[to - 1], and points each of them at its bytes in `data`. Returns the number
+ * of bytes read.
  *
  * Returns 0 if the read fails. The move then falls back to one read for each entry that it needs, which may avoid the
  * bad part of the disk. */
@@ -877,7 +853,6 @@ static enum err move_oldest(struct raftlog *log, uint32_t first_slot, uint32_t e
 {
     enum err err = OK;
 
-    /* Load the entries into `move` with a few large reads, so that move_slot need not read them one by one. */
     read_chunks(log, first_slot, end_slot, move);
 
     for (uint32_t i = first_slot; err == OK && i < end_slot; i++)
@@ -1156,7 +1131,7 @@ enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t
 
     enum err err = raftlog_load(log, why);
 
-    /* A budget limits how many bytes raftlog_move may copy. Start with enough to copy the whole log once. */
+    /* Start with a budget for moves that is enough to copy the whole log once. */
     log->move_budget_bytes = (int64_t)raftlog_bytes(log);
 
     if (err == OK && log->segments_count == 0 && !creates)
@@ -1203,7 +1178,6 @@ enum err raftlog_delete_stray_files(struct raftlog *log, struct why *why)
 {
     enum err err = OK;
 
-    /* log->strays has the numbers of these files, as an array of uint32_t. */
     for (size_t at = 0; err == OK && at < log->strays.len; at += sizeof(uint32_t)) {
         uint32_t file_number;
         memcpy(&file_number, log->strays.data + at, sizeof(file_number));

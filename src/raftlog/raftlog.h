@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The Raft log of all slots: entries, and term, vote and commit index of each slot. One write and one sync store the
- * new data of all slots. A batch collects the changes for one atomic write. README.md has the format. Thread: any; a
- * batch belongs to one thread at a time. */
+/* The Raft log of all slots. A batch collects the changes for one atomic write. README.md has the format. Thread: any;
+ * a batch belongs to one thread at a time. */
 #ifndef RAFTLOG_RAFTLOG_H
 #define RAFTLOG_RAFTLOG_H
 
@@ -61,7 +60,6 @@ void raftlog_batch_clear(struct raftlog_batch *batch);
 
 /* Adds an entry to the batch. It replaces the slot's entry with the same index, and all later ones. */
 void raftlog_put_entry(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry);
-/* Adds the slot's term, vote and commit index to the batch. */
 void raftlog_put_state(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_state *state);
 void raftlog_put_cut(struct raftlog_batch *batch, uint32_t slot, uint64_t from); /* removes [from, last] */
 /* Removes the entries up to index. The entry at index must be in the log, and have this term. */
@@ -96,7 +94,7 @@ void raftlog_apply_in_memory(struct raftlog *log, struct raftlog_batch *batch);
 /* ---- reads ---------------------------------------------------------------------------------- */
 void raftlog_get_bounds(struct raftlog *log, uint32_t slot, struct raftlog_bounds *ret);
 void raftlog_get_state(struct raftlog *log, uint32_t slot, struct raftlog_state *ret);
-/* Returns the first entry after this index that is lost, or 0. A lost entry does not affect the entries around it. */
+/* Returns the first entry after this index that is lost, or 0. */
 uint64_t raftlog_find_lost(struct raftlog *log, uint32_t slot, uint64_t after);
 /* Reads the slot's entry `index` into *ret. ret->payload points into buf, whose contents are replaced.
  * Errors: ERR_NOT_FOUND  the log does not have the entry

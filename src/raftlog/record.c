@@ -11,7 +11,6 @@ enum {
     ALIGN = 8                         /* records begin at multiples of this */
 };
 
-/* Rounds size up to a multiple of ALIGN. */
 static uint32_t align(size_t size)
 {
     return (uint32_t)((size + ALIGN - 1) & ~(size_t)(ALIGN - 1));
@@ -85,7 +84,6 @@ void raftlog_put_entry(struct raftlog_batch *batch, uint32_t slot, const struct 
     put_entry(batch, RECORD_ENTRY, slot, entry);
 }
 
-/* Adds a copy of an existing entry, so that the segment with the original can be deleted. */
 void record_put_moved(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry)
 {
     put_entry(batch, RECORD_MOVED, slot, entry);
@@ -111,13 +109,11 @@ void raftlog_put_reset(struct raftlog_batch *batch, uint32_t slot, uint64_t inde
     put_numbers(batch, RECORD_RESET, slot, (const uint64_t[]){index, term}, 2);
 }
 
-/* Adds a record with the range of a slot's log. Each segment begins with these. */
 void record_put_bounds(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_bounds *bounds)
 {
     put_numbers(batch, RECORD_BOUNDS, slot, (const uint64_t[]){bounds->base, bounds->base_term, bounds->last}, 3);
 }
 
-/* Adds the record that marks a segment as complete. */
 void record_put_seal(struct raftlog_batch *batch)
 {
     put_numbers(batch, RECORD_SEAL, /* slot */ 0, /* numbers */ NULL, /* count */ 0);
@@ -142,11 +138,8 @@ void raftlog_batch_clear(struct raftlog_batch *batch)
 }
 
 /* ---- checksums ------------------------------------------------------------------------------ */
-/* Computes the checksum of a record. It includes the file offset, so that the record is valid only where it was
- * written.
- *
- * It also includes the high half of the segment's secret. A client could send a message whose bytes look like a record,
- * and the scan of a damaged file would find them. Without the secret, the client cannot give them a valid checksum. */
+/* Computes the checksum of a record. README.md, "Finding the end of the log", says why it includes the file offset and
+ * the secret. */
 static uint32_t checksum(struct bytes record, uint64_t file_offset, uint64_t secret)
 {
     /* The checksum begins with the file offset (8 bytes) and the high half of the secret (4 bytes), little-endian. */
@@ -165,7 +158,6 @@ static uint32_t le32_at(const uint8_t *at)
     return (uint32_t)at[0] | (uint32_t)at[1] << 8 | (uint32_t)at[2] << 16 | (uint32_t)at[3] << 24;
 }
 
-/* Returns the length of a record's body, from its header. */
 static uint32_t length_at(const uint8_t *head)
 {
     return le32_at(head + LENGTH_AT);
@@ -231,7 +223,7 @@ bool record_parse(struct bytes bytes, uint64_t file_offset, uint64_t secret, str
 
     uint8_t kind = bytes.data[RECORD_KIND_AT];
     uint32_t length = length_at(bytes.data);
-    if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret) /* the tag is the low half of the secret */
+    if (le32_at(bytes.data + RECORD_TAG_AT) != (uint32_t)secret)
         return false;
     if (!has_valid_kind_and_length(bytes.data) || length > bytes.len - RECORD_HEAD_BYTES)
         return false;
@@ -264,7 +256,7 @@ void record_put_segment_header(struct buf *buf, uint32_t generation, uint64_t se
         buf_put_le32(buf, generation);
         buf_put_le64(buf, secret);
         buf_put_le32(buf, crc32c(bytes_of(buf->data + at, COPY_CRC_AT)));
-        buf_put_le32(buf, owner); /* has no checksum, so it is trusted only if both copies agree */
+        buf_put_le32(buf, owner);
     }
 }
 
@@ -284,7 +276,7 @@ static uint32_t parse_header_copy(const uint8_t *copy, uint64_t *ret_secret)
 
 uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES])
 {
-    /* The header is stored twice. Use the first copy that is intact. */
+    /* Use the first copy that is intact. */
     for (size_t at = 0; at < SEGMENT_HEAD_BYTES; at += COPY_BYTES) {
         struct reader reader = reader_of(bytes_of(head + at, COPY_BYTES));
         struct bytes magic = reader_bytes(&reader, MAGIC_BYTES);
@@ -308,7 +300,6 @@ uint32_t record_get_generation(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t 
 {
     static const uint8_t zeros[COPY_BYTES];
 
-    /* The header is stored twice. Use the second copy if the first is invalid. */
     uint32_t generation = parse_header_copy(head, ret_secret);
     if (generation == 0)
         generation = parse_header_copy(head + COPY_BYTES, ret_secret);
