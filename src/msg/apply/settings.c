@@ -73,9 +73,9 @@ uint64_t floor_skip_removed(struct floor floor, uint64_t index)
     return MAX(index, floor.kept_count == 0 ? floor.index : floor.requested);
 }
 
-struct range floor_passed_range(struct floor old, struct floor raised, int part)
+struct range floor_passed_range(struct floor old, struct floor raised, int which)
 {
-    if (part == FLOOR_PART_KEPT)
+    if (which == FLOOR_RANGE_KEPT)
         return (struct range){old.requested + 1, MIN(raised.requested, old.index)};
     return (struct range){old.index + 1, raised.index};
 }
@@ -85,8 +85,8 @@ static enum err limit_records(struct msg *msg, uint32_t slot, struct floor old, 
 {
     enum err err = OK;
     uint64_t bytes = 0;
-    for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
-        struct range range = floor_passed_range(old, raised, part);
+    for (int which = 0; err == OK && which < FLOOR_RANGES; which++) {
+        struct range range = floor_passed_range(old, raised, which);
         struct store_iter *iter = store_iter_delete_log(msg->store, msg->snapshot, slot, /* channel */ NULL,
                                                         range.start, MIN(range.end, *last));
         while (bytes < WORK_FLOOR_BYTES && store_iter_next(iter)) {
@@ -141,8 +141,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 
     struct hash128 removed_hash = {0};
     struct map *changed_jobs = map_new();
-    for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
-        struct range range = floor_passed_range(slot->state.floor, floor, part);
+    for (int which = 0; err == OK && which < FLOOR_RANGES; which++) {
+        struct range range = floor_passed_range(slot->state.floor, floor, which);
         struct store_iter *iter = store_iter_delete_log(msg->store, /* snapshot */ NULL, slot->id, /* channel */ NULL,
                                                         range.start, range.end);
         while (store_iter_next(iter)) {
@@ -152,13 +152,13 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
                 continue;
             }
 
-            assert_in_tests(part != FLOOR_PART_KEPT || floor.kept_count > 0);
+            assert_in_tests(which != FLOOR_RANGE_KEPT || floor.kept_count > 0);
             removed_hash = hash128_add(removed_hash, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
 
             if (delete_is_requested(&record->origin))
                 jobs_count_record(msg, &running, record, changed_jobs);
-            if (part == FLOOR_PART_KEPT) /* an earlier floor has kept this record */
+            if (which == FLOOR_RANGE_KEPT) /* an earlier floor has kept this record */
                 floor.kept_count--;
             ++*removed_count;
         }

@@ -451,10 +451,10 @@ bool floor_removes(struct floor floor, const struct row_delete_record *record);
 uint64_t floor_skip_removed(struct floor floor, uint64_t index);
 /* Raising the floor from `old` to `raised` removes delete records from two ranges of log indexes. floor_passed_range
  * returns one of them, which can be empty. For example, if `requested` rises from 10 to 20, and `index` from 50 to 60:
- * - Part 0 (FLOOR_PART_KEPT) is 11 to 20. Only records of requested deletes are left there.
- * - Part 1 is 51 to 60. It still has records of all kinds. */
-enum { FLOOR_PART_KEPT = 0, FLOOR_PARTS = 2 };
-struct range floor_passed_range(struct floor old, struct floor raised, int part);
+ * - Range 0 (FLOOR_RANGE_KEPT) is 11 to 20. Only records of requested deletes are left there.
+ * - Range 1 is 51 to 60. It still has records of all kinds. */
+enum { FLOOR_RANGE_KEPT = 0, FLOOR_RANGES = 2 };
+struct range floor_passed_range(struct floor old, struct floor raised, int which);
 /* Reads the jobs that raising the floor concerns: those that expire, and the running ones, whose counts it may
  * change. They are in msg->arena. */
 struct job_rows;

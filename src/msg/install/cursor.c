@@ -60,7 +60,7 @@ static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
 
 /* Whether the cursor's step and part can occur in its kind of install. A cursor of a delta has a part only while it
  * is at a channel. */
-static bool is_valid_position(const struct install_cursor *cursor)
+static bool has_valid_step(const struct install_cursor *cursor)
 {
     if (cursor->step == STEP_DONE || cursor->step == STEP_VALUES)
         return cursor->kind == MSG_INSTALL_DELTA || cursor->kind == MSG_INSTALL_FULL;
@@ -75,7 +75,7 @@ static bool is_valid_position(const struct install_cursor *cursor)
 
 void cursor_encode(const struct install_cursor *cursor, struct buf *ret)
 {
-    assert_in_tests(is_valid_position(cursor));
+    assert_in_tests(has_valid_step(cursor));
     struct codec codec = codec_writer(ret);
     buf_clear(ret);
     cursor_fields(&codec, (struct install_cursor *)cursor); /* writing does not change it */
@@ -86,7 +86,7 @@ enum err cursor_decode(struct bytes bytes, struct install_cursor *ret, struct wh
     struct codec codec = codec_reader(bytes, /* arena */ NULL);
     ret->id_len = ret->key_len = 0; /* cursor_fields reads these two before it sets them */
     cursor_fields(&codec, ret);
-    if (!codec_is_done(&codec) || !is_valid_position(ret))
+    if (!codec_is_done(&codec) || !has_valid_step(ret))
         return why_set(why, ERR_BAD_FORMAT, "malformed install cursor (%zu bytes)", bytes.len);
     return OK;
 }

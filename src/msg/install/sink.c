@@ -133,13 +133,13 @@ static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *
 static enum err tally_dedup_row(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
     /* The sender has sent the list of generations before any dedup row, so a valid row always finds its generation. */
-    struct generation *generation = sink_find_generation(sink, row->number);
+    struct generation *generation = sink_find_generation(sink, row->generation);
     if (generation == NULL) {
-        return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u", row->number,
-                       sink->slot);
+        return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u",
+                       row->generation, sink->slot);
     }
 
-    struct hash128 hash = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &row->dedup);
+    struct hash128 hash = row_dedup_hash(sink->slot, row->generation, row->channel, row->dedup_id, &row->dedup);
     generation->rows++;
     generation->digest = hash128_add(generation->digest, hash);
     sink_digest_add(sink, hash);
@@ -208,31 +208,31 @@ static enum err bad_chunk_error(const struct msg_sink *sink, const char *what, s
                    sink->slot, what);
 }
 
-/* The position of the last row of a full install. The next row must follow it. */
-struct row_position {
+/* The sort key of the last row of a full install. The next row must follow it. */
+struct row_sort_key {
     enum install_step step;
     struct bytes key;
 };
 
-static struct row_position position_of(const struct install_cursor *at)
+static struct row_sort_key sort_key_of(const struct install_cursor *at)
 {
-    return (struct row_position){at->step, bytes_of(at->key, at->key_len)};
+    return (struct row_sort_key){at->step, bytes_of(at->key, at->key_len)};
 }
 
 /* Returns whether a row of a full install comes after *last, in a later step or with a higher key. Moves *last to
  * the row. */
-static bool check_order_and_advance(const struct chunk_row *row, struct row_position *last)
+static bool check_order_and_advance(const struct chunk_row *row, struct row_sort_key *last)
 {
     enum install_step step = step_of_family((enum store_family)row->family);
     bool is_in_order = step > last->step || (step == last->step && bytes_compare(row->key, last->key) > 0);
-    *last = (struct row_position){step, row->key};
+    *last = (struct row_sort_key){step, row->key};
     return is_in_order;
 }
 
 /* Returns whether the cursor that came with a chunk belongs to this install, has the row counts `counts`, and stands
  * at the chunk's last row or later. */
 static bool cursor_matches_rows(const struct msg_sink *sink, const struct install_cursor *cursor,
-                                const uint64_t *counts, struct row_position last)
+                                const uint64_t *counts, struct row_sort_key last)
 {
     if (cursor->kind != sink->kind || cursor->base != sink->base || cursor->target != sink->target.index)
         return false;
@@ -243,7 +243,7 @@ static bool cursor_matches_rows(const struct msg_sink *sink, const struct instal
         return true;
 
     /* If the sender has finished the step of the last row, the cursor is in a later step. Otherwise it must have that
-     * row's key. In STEP_VALUES the cursor has no key to compare, because it keeps its position in `number`. */
+     * row's key. In STEP_VALUES the cursor has no key to compare, because it keeps the last one in `number`. */
     if (cursor->step > last.step)
         return true;
     if (cursor->step < last.step)
@@ -252,9 +252,9 @@ static bool cursor_matches_rows(const struct msg_sink *sink, const struct instal
 }
 
 /* Checks the rows of a chunk, and adds them to the sink's batch. Counts them in `counts`, by family. The rows of a full
- * install must ascend: each is compared with *last, the position of the row before it, and then becomes *last. */
+ * install must ascend: each is compared with *last, the sort key of the row before it, and then becomes *last. */
 static enum err add_chunk_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts,
-                               struct row_position *last, struct why *why)
+                               struct row_sort_key *last, struct why *why)
 {
     struct reader reader = reader_of(rows->rows);
     struct chunk_row raw;
@@ -317,7 +317,7 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
      * same counts. Count in a copy of sink->counts, so that a bad chunk changes no count. */
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
-    struct row_position last = position_of(&previous_cursor);
+    struct row_sort_key last = sort_key_of(&previous_cursor);
     err = add_chunk_rows(sink, rows, counts, &last, why);
     if (err == OK && !cursor_matches_rows(sink, &cursor, counts, last))
         err = bad_chunk_error(sink, "a cursor that does not fit its rows", why);

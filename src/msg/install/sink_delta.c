@@ -85,8 +85,8 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
 
     /* Both log indexes of the floor may have risen, so there are two ranges of the log to clean. */
     enum err err = OK;
-    for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
-        err = remove_old_records(sink, floor, floor_passed_range(old, floor, part), why);
+    for (int which = 0; err == OK && which < FLOOR_RANGES; which++)
+        err = remove_old_records(sink, floor, floor_passed_range(old, floor, which), why);
 
     /* Ended jobs and proofs expire when floor.requested passes them. */
     for (uint64_t from = old.requested; err == OK && from < floor.requested;)
@@ -246,18 +246,19 @@ static enum err merge_channel_row(struct msg_sink *sink, const struct store_row 
 static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                             struct why *why)
 {
-    struct generation *generation = sink_find_generation(sink, row->number);
+    struct generation *generation = sink_find_generation(sink, row->generation);
     if (generation == NULL) {
-        return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u", row->number,
-                       sink->slot);
+        return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u",
+                       row->generation, sink->slot);
     }
 
     struct row_dedup existing;
-    enum err err = store_get_dedup(sink->store, NULL, sink->slot, row->number, row->channel, row->dedup_id, &existing);
+    enum err err =
+        store_get_dedup(sink->store, NULL, sink->slot, row->generation, row->channel, row->dedup_id, &existing);
     if (err == OK) {
         if (existing.log_index >= row->dedup.log_index)
             return OK;
-        struct hash128 old = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &existing);
+        struct hash128 old = row_dedup_hash(sink->slot, row->generation, row->channel, row->dedup_id, &existing);
         assert_in_tests(generation->rows > 0);
         generation->rows--;
         generation->digest = hash128_sub(generation->digest, old);
@@ -266,7 +267,7 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
         return sink_fault(sink, err, "dedup rows", why);
     }
 
-    struct hash128 hash = row_dedup_hash(sink->slot, row->number, row->channel, row->dedup_id, &row->dedup);
+    struct hash128 hash = row_dedup_hash(sink->slot, row->generation, row->channel, row->dedup_id, &row->dedup);
     generation->rows++;
     generation->digest = hash128_add(generation->digest, hash);
     sink_digest_add(sink, hash);
@@ -432,10 +433,10 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
     /* The received range can cover more existing ranges than one batch may remove, so work in rounds. Usually one round
      * is enough. */
     for (uint64_t from = received->start;;) {
-        struct row_deleted part = *received, cleared = *received;
-        enum err err = limit_edits(sink, row->channel, from, &part, why);
+        struct row_deleted limited = *received, cleared = *received;
+        enum err err = limit_edits(sink, row->channel, from, &limited, why);
         if (err == OK)
-            err = remove_inside_range(sink, row->channel, &part, &cleared.end, &cleared.at_end, why);
+            err = remove_inside_range(sink, row->channel, &limited, &cleared.end, &cleared.at_end, why);
         if (err != OK)
             return err;
         assert_in_tests(cleared.end >= received->start);

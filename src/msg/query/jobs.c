@@ -310,13 +310,13 @@ static bool belongs_to_list(struct job_page_search *listing, const struct row_de
     struct msg_delete_job item = describe_job(listing, row);
     bool is_running = row->state == DELETE_JOB_RUNNING;
     bool is_finished = delete_job_is_finished(row->state);
-    bool is_settled = item.is_purged_everywhere && item.is_confirmed;
+    bool is_closed = item.is_purged_everywhere && item.is_confirmed;
     switch (query->list) {
     case MSG_JOBS_UNAPPLIED:
         return !item.is_applied_everywhere && (is_running || is_finished);
     case MSG_JOBS_OPEN:
         /* A job is open while it runs, may not have reached all slots (is_partial), or is done but not yet closed. */
-        return is_running || row->is_partial || (is_finished && !is_settled);
+        return is_running || row->is_partial || (is_finished && !is_closed);
     case MSG_JOBS_AWAITED:
         /* The end counts, not the last change. A purged job changes again, for example when its user is unblocked. */
         return is_running || !item.is_purged_everywhere;
@@ -383,7 +383,7 @@ static enum err add_candidates(struct job_page_search *listing, struct job_range
 
 /* Returns the log index up to which ended jobs of this purge scope need nothing more, so that the listing can skip
  * them. */
-static uint64_t settled_index(const struct job_page_search *listing, enum purge_scope scope)
+static uint64_t closed_index(const struct job_page_search *listing, enum purge_scope scope)
 {
     const struct msg_jobs_query *query = listing->query;
     /* This list asks only whether all nodes have applied the end of a job. */
@@ -400,10 +400,10 @@ static uint64_t settled_index(const struct job_page_search *listing, enum purge_
 /* Like add_candidate, for the index of ended jobs, but skips the erasures that are closed. The caller begins its visit
  * where ordinary jobs are no longer closed. Erasures are purged sooner, so thousands of closed ones may follow, and
  * reading their rows would be wasted. */
-static bool add_unless_settled_erasure(void *arg, const struct job_entry *entry)
+static bool add_unless_closed_erasure(void *arg, const struct job_entry *entry)
 {
-    bool is_settled = entry->erases && entry->number <= settled_index(arg, PURGE_ERASURES);
-    return is_settled || add_candidate(arg, entry);
+    bool is_closed = entry->erases && entry->number <= closed_index(arg, PURGE_ERASURES);
+    return is_closed || add_candidate(arg, entry);
 }
 
 /* Fills listing->candidates with the jobs that may belong to the requested list. It reads only indexes; the caller then
@@ -431,8 +431,8 @@ static enum err find_candidates(struct job_page_search *listing)
 
     /* Add the ended jobs that may not be closed yet. */
     struct job_lookup lookup = listing->lookup;
-    struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
-    return store_visit_jobs(lookup.store, lookup.snapshot, lookup.slot, ended, add_unless_settled_erasure, listing);
+    struct job_range ended = jobs_changed_after(closed_index(listing, PURGE_ALL));
+    return store_visit_jobs(lookup.store, lookup.snapshot, lookup.slot, ended, add_unless_closed_erasure, listing);
 }
 
 static int compare_highest_first(const void *a, const void *b)
