@@ -257,6 +257,9 @@ void check_turned(struct machine *machine)
             tally_add(&world->sim->events, status.install.kind == RAFT_FULL ? "FULL" : "DELTA", 1);
         if (status.quarantined && !at->quarantined)
             tally_add(&world->sim->events, "QUARANTINE", 1);
+        if (status.transferring && !at->transferring)
+            tally_add(&world->sim->events, "HANDOVER", 1);
+        at->transferring = status.transferring;
         at->term = status.term;
         at->commit = status.commit;
         at->amnesia = status.amnesia;

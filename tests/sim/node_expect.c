@@ -208,6 +208,17 @@ static enum step expect_floor(struct world *world, struct machine *machine, cons
     return (state.floor == want) != is_not ? STEP_OK : step_fail(world, "floor is %llu", LLU(state.floor));
 }
 
+/* expect event DELTA [n=2]: the event has occurred since the scenario began; with n, exactly this often. */
+static enum step expect_event(struct world *world, const struct words *words)
+{
+    if (words->words_count < 3)
+        return STEP_UNKNOWN;
+    uint64_t times = tally_get(&world->sim->events, words->word[2]);
+    if (times == 0)
+        return step_fail(world, "%s has not occurred", words->word[2]);
+    return expect_number(world, words, "n", times);
+}
+
 static uint64_t count_read_jobs(const struct machine *machine)
 {
     uint64_t count = 0;
@@ -285,6 +296,10 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         return expect_flag(world, words, has_purged_all(machine, (slot_id)slot));
     if (strcmp(what, "amnesia") == 0)
         return expect_flag(world, words, status.amnesia);
+    if (strcmp(what, "quarantined") == 0)
+        return expect_flag(world, words, status.quarantined);
+    if (strcmp(what, "transferring") == 0)
+        return expect_flag(world, words, status.transferring);
     if (strcmp(what, "installing") == 0)
         return expect_flag(world, words, status.installing);
     if (words->words_count < 4 || !word_to_number(words->word[3], &want))
@@ -325,6 +340,8 @@ enum step verb_expect(struct world *world, const struct words *words)
         uint64_t max = words_number(words, "max", 0);
         return world->sim->elections <= max ? STEP_OK : step_fail(world, "%llu elections", LLU(world->sim->elections));
     }
+    if (strcmp(what, "event") == 0)
+        return expect_event(world, words);
     if (strcmp(what, "state-equal") == 0)
         return expect_state_equal(world, words);
     if (strcmp(what, "answer") == 0)

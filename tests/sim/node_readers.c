@@ -500,8 +500,9 @@ enum step readers_ask(struct readers *readers, struct op *op, const struct words
     query.through_index = kind == FEED && back > 0 && back < applied ? applied - back : 0;
     asked->events = kind == TAIL ? words_number(words, "events", UINT64_MAX) : UINT64_MAX;
     const struct machine *machine = &readers->world->machines[op->node];
+    uint64_t steps = words_number(words, "steps", query.max_bytes == 0 ? ROUNDS_MAX : 1 + applied % 5);
     if (kind == FEED && machine_is_live(machine) && !machine->history->was_damaged)
-        (void)follow_feed(readers, op->slot, machine->node, query.max_bytes == 0 ? ROUNDS_MAX : 1 + applied % 5);
+        (void)follow_feed(readers, op->slot, machine->node, (uint32_t)steps);
     asked->is_open = true;
     op->reader = kind;
     op->query = (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = query};

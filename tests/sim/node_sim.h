@@ -37,7 +37,7 @@ struct slot_history {
         struct row_purge_marker earlier[PURGE_SCOPES]; /* one of the purges so far */
     } reported;                                        /* what the node would answer to a client */
     uint64_t senders_dropped;                          /* STORE_SLOT_SENDERS_DROPPED, as last seen */
-    bool amnesia, installing, quarantined;
+    bool amnesia, installing, quarantined, transferring;
 };
 
 /* A disk that is to fill during a step of its node (node_space.c). */
