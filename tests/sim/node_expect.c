@@ -214,9 +214,22 @@ static enum step expect_event(struct world *world, const struct words *words)
     if (words->words_count < 3)
         return STEP_UNKNOWN;
     uint64_t times = tally_get(&world->sim->events, words->word[2]);
-    if (times == 0)
+    if (times == 0 && words_option(words, "n") == NULL)
         return step_fail(world, "%s has not occurred", words->word[2]);
     return expect_number(world, words, "n", times);
+}
+
+/* expect alarm N clock_wrong: the node has raised this alarm. */
+static enum step expect_alarm(struct world *world, const struct machine *machine, const struct words *words)
+{
+    if (words->words_count != 4)
+        return STEP_UNKNOWN;
+    struct node_alarm alarms[NODE_ALARM_KINDS];
+    uint32_t count = node_get_alarms(machine->node, alarms);
+    for (uint32_t i = 0; i < count; i++)
+        if (strcmp(node_alarm_slug(alarms[i].kind), words->word[3]) == 0)
+            return STEP_OK;
+    return step_fail(world, "node %llu has no alarm %s", LLU(machine->id), words->word[3]);
 }
 
 static uint64_t count_read_jobs(const struct machine *machine)
@@ -285,6 +298,8 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         return expect_logged(world, machine, words);
     if (strcmp(what, "sender") == 0)
         return expect_sender(world, machine, words);
+    if (strcmp(what, "alarm") == 0)
+        return expect_alarm(world, machine, words);
     if (strcmp(what, "floor") == 0)
         return expect_floor(world, machine, words);
     struct raft_status status;
