@@ -10,15 +10,27 @@ struct channel test_channel(const char *id)
     return (struct channel){.type = 2, .id = bytes_of_string(id)};
 }
 
+static struct blob *append_of(const char *channel, struct message_body message)
+{
+    struct command_part part = {.channel = test_channel(channel), .messages = &message, .messages_count = 1};
+    struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
+    return command_encode(&command);
+}
+
 struct blob *test_append(const char *channel, const char *payload, const char *client_msg_no)
 {
     struct message_body message = {
         .from_uid = bytes_of_string("u1"), .payload = bytes_of_string(payload), .payload_encoding = PAYLOAD_UTF8};
     if (client_msg_no != NULL)
         message.client_msg_no = bytes_of_string(client_msg_no);
-    struct command_part part = {.channel = test_channel(channel), .messages = &message, .messages_count = 1};
-    struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
-    return command_encode(&command);
+    return append_of(channel, message);
+}
+
+struct blob *test_append_as(const char *user, const char *channel)
+{
+    struct message_body message = {
+        .from_uid = bytes_of_string(user), .payload = bytes_of_string("text"), .payload_encoding = PAYLOAD_UTF8};
+    return append_of(channel, message);
 }
 
 struct blob *test_delete(const char *channel, uint64_t start, uint64_t end)
@@ -29,6 +41,15 @@ struct blob *test_delete(const char *channel, uint64_t start, uint64_t end)
                                           .ranges = &range,
                                           .ranges_count = 1,
                                           .origin.operator_name = bytes_of_string("tester")}};
+    return command_encode(&command);
+}
+
+struct blob *test_erase(const char *channel, uint64_t seq)
+{
+    struct range range = {seq, seq};
+    struct command command = {.kind = COMMAND_DELETE,
+                              .flags = COMMAND_ERASE,
+                              .delete_ = {.channel = test_channel(channel), .ranges = &range, .ranges_count = 1}};
     return command_encode(&command);
 }
 
@@ -44,7 +65,8 @@ struct world *test_world_of(const struct world_options *options, node_id *ret_le
     struct world *world = world_new(options);
     for (node_id id = 1; id <= world->founders; id++)
         test_start(world, id);
-    node_id leader = world_elect(world, 0);
+
+    node_id leader = world_elect(world, /* slot */ 0);
     ck_assert_uint_ne(leader, 0);
     if (ret_leader != NULL)
         *ret_leader = leader;
@@ -54,7 +76,7 @@ struct world *test_world_of(const struct world_options *options, node_id *ret_le
 struct world *test_world(uint32_t nodes, node_id *ret_leader)
 {
     struct world_options options;
-    world_options_init(&options, nodes, 7);
+    world_options_init(&options, nodes, /* seed */ 7);
     return test_world_of(&options, ret_leader);
 }
 
@@ -62,7 +84,8 @@ struct world *test_world(uint32_t nodes, node_id *ret_leader)
 static void on_done(struct node_call *call, void *arg)
 {
     struct test_call *test = arg;
-    assert(call == &test->call && !test->is_done);
+    assert(call == &test->call);
+    assert(!test->is_done);
     test->is_done = true;
 }
 
@@ -158,15 +181,33 @@ static bool is_done(void *arg)
 
 void test_wait(struct world *world, struct test_call *call, uint64_t ms)
 {
-    ck_assert(world_run_until(world, ms, is_done, call));
+    ck_assert_msg(world_run_until(world, ms, is_done, call), "no answer after %llu ms", LLU(ms));
+}
+
+void test_wait_ok(struct world *world, struct test_call *call, uint64_t ms)
+{
+    test_wait(world, call, ms);
+    ck_assert_msg(call->call.err == OK, "%s: %s", err_slug(call->call.err), call->call.why.text);
+}
+
+raft_index test_commit(struct world *world, node_id id, slot_id slot, struct blob *command)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, id, &call, slot, command, TEST_CALL_MS), OK);
+    test_wait_ok(world, &call, TEST_QUICK_MS);
+
+    raft_index index = call.call.result->log_index;
+    test_call_done(&call);
+    return index;
 }
 
 uint64_t test_send(struct world *world, node_id id, const char *payload)
 {
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_append("c", payload, NULL), 5000), OK);
-    test_wait(world, &call, 1000);
-    ck_assert_msg(call.call.err == OK, "%s: %s", err_slug(call.call.err), call.call.why.text);
+    ck_assert_int_eq(test_call_command(world, id, &call, /* slot */ 0, test_append("c", payload, NULL), TEST_CALL_MS),
+                     OK);
+    test_wait_ok(world, &call, TEST_QUICK_MS);
+
     ck_assert_ptr_nonnull(call.call.result);
     ck_assert_uint_eq(call.call.result->appends_count, 1);
     ck_assert_int_eq(call.call.result->appends[0].err, OK);
@@ -206,6 +247,13 @@ struct msg_slot_state test_state(struct world *world, node_id id)
     struct msg_slot_state state;
     ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, id)), 0, &state, NULL), OK);
     return state;
+}
+
+struct node_metrics test_metrics(struct world *world, node_id id)
+{
+    struct node_metrics metrics;
+    node_get_metrics(world_node(world, id), &metrics);
+    return metrics;
 }
 
 bool test_alarm(struct world *world, node_id id, enum node_alarm_kind kind, struct node_alarm *ret)

@@ -9,10 +9,17 @@
 #include "wire/command.h"
 #include "world.h"
 
+enum {
+    TEST_CALL_MS = 5000, /* the deadline of a call that should succeed */
+    TEST_QUICK_MS = 1000 /* a healthy cluster has answered a call after this time */
+};
+
 struct channel test_channel(const char *id);
 /* client_msg_no may be NULL. */
 struct blob *test_append(const char *channel, const char *payload, const char *client_msg_no);
+struct blob *test_append_as(const char *user, const char *channel);
 struct blob *test_delete(const char *channel, uint64_t start, uint64_t end);
+struct blob *test_erase(const char *channel, uint64_t seq); /* a delete that is purged at once */
 
 /* Creates a world, starts all founders, and waits for a leader of slot 0. ret_leader may be
  * NULL. */
@@ -51,7 +58,11 @@ enum err test_call_job(struct world *world, node_id id, struct test_call *call, 
 enum err test_call_start(struct world *world, node_id id, struct test_call *call, uint64_t timeout_ms);
 void test_call_done(struct test_call *call); /* frees the result; the call must be done */
 
-/* Appends a message, which must succeed without time passing. Returns its seq. */
+/* Waits for a call that must succeed within `ms`. */
+void test_wait_ok(struct world *world, struct test_call *call, uint64_t ms);
+/* Runs a command, which must succeed within TEST_QUICK_MS. Returns its log index. */
+raft_index test_commit(struct world *world, node_id id, slot_id slot, struct blob *command);
+/* Appends a message to channel "c" in slot 0, which must succeed within TEST_QUICK_MS. Returns its seq. */
 uint64_t test_send(struct world *world, node_id id, const char *payload);
 /* Runs until the call is answered, for at most `ms`. */
 void test_wait(struct world *world, struct test_call *call, uint64_t ms);
@@ -65,6 +76,7 @@ bool test_is_safe_to_stop(struct world *world, node_id id);
 enum err test_page(struct node *node, const struct msg_page_query *query, struct arena *arena, struct msg_page *ret);
 /* Number of visible messages of channel "c" in the store of node `id`. */
 uint32_t test_count(struct world *world, node_id id);
-struct msg_slot_state test_state(struct world *world, node_id id);
+struct msg_slot_state test_state(struct world *world, node_id id); /* of slot 0 */
+struct node_metrics test_metrics(struct world *world, node_id id);
 
 #endif
