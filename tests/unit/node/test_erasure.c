@@ -6,41 +6,30 @@
 #include "helpers.h"
 #include "msg/jobs.h"
 #include "node/erasure/purge_state.h"
+#include "node/limits.h"
 #include "node/state/node_state.h"
 #include "store/internal.h"
 #include "store/rows.h"
 
 Suite *suite_erasure(void);
 
-enum { PURGE_MS = 10000 };
+enum {
+    NODE = 1,                           /* the only one */
+    SLOT = 0,                           /* likewise */
+    PURGE_MS = 5 * NODE_PURGE_GATHER_MS /* a purge that is due has ended, and is proven */
+};
 
 /* Returns the log index of the command. */
-static raft_index run_command(struct world *world, struct blob *command)
+static raft_index commit(struct world *world, struct blob *command)
 {
-    struct test_call call;
-    ck_assert_int_eq(test_call_command(world, 1, &call, 0, command, 5000), OK);
-    test_wait(world, &call, 5000);
-    ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
-    raft_index ret = call.call.result->log_index;
-    test_call_done(&call);
-    return ret;
+    return test_commit(world, NODE, SLOT, command);
 }
 
-static void send_as(struct world *world, const char *user, const char *channel)
+/* Sends a message, and deletes it without an erasure. Returns the log index of the delete. */
+static raft_index send_and_delete(struct world *world, const char *user, const char *channel, uint64_t seq)
 {
-    struct message_body message = {
-        .from_uid = bytes_of_string(user), .payload = bytes_of_string("text"), .payload_encoding = PAYLOAD_UTF8};
-    struct command_part part = {.channel = test_channel(channel), .messages = &message, .messages_count = 1};
-    run_command(world, command_encode(&(struct command){COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}}));
-}
-
-static raft_index erase_message(struct world *world, const char *channel, uint64_t seq)
-{
-    const struct command command = {
-        .kind = COMMAND_DELETE,
-        .flags = COMMAND_ERASE,
-        .delete_ = {.channel = test_channel(channel), .ranges = &(struct range){seq, seq}, .ranges_count = 1}};
-    return run_command(world, command_encode(&command));
+    commit(world, test_append_as(user, channel));
+    return commit(world, test_delete(channel, seq, seq));
 }
 
 static void count_leftover(struct bytes key, uint64_t version, void *count)
@@ -53,17 +42,33 @@ static void count_leftover(struct bytes key, uint64_t version, void *count)
 static uint32_t count_leftovers(struct world *world)
 {
     uint32_t count = 0;
-    memdisk_visit_leftovers(world->machines[1].disk, count_leftover, &count);
+    memdisk_visit_leftovers(world->machines[NODE].disk, count_leftover, &count);
     return count;
 }
 
-/* Returns a node that has one pending delete of another user, and its log index. */
+/* Returns a node on which a delete of bob waits for the routine purge. ret_index, its log index, may be NULL. */
 static struct world *world_with_other_delete(raft_index *ret_index)
 {
-    struct world *world = test_world(1, NULL);
-    send_as(world, "bob", "other");
-    *ret_index = run_command(world, test_delete("other", 1, 1));
+    struct world *world = test_world(/* nodes */ 1, NULL);
+    raft_index index = send_and_delete(world, "bob", "other", /* seq */ 1);
+    if (ret_index != NULL)
+        *ret_index = index;
     return world;
+}
+
+/* Erases a new message of ann, and waits for its purge. Returns the log index of the erasure. */
+static raft_index erase_and_purge(struct world *world)
+{
+    commit(world, test_append_as("ann", "own"));
+    raft_index index = commit(world, test_erase("own", /* seq */ 1));
+    world_run(world, PURGE_MS);
+    return index;
+}
+
+static void run_routine_purge(struct world *world)
+{
+    world_node(world, NODE)->options.erase_deadline_ms = NODE_SECOND_MS;
+    world_run(world, PURGE_MS);
 }
 
 static struct msg_proof proof_of(struct world *world, raft_index index)
@@ -72,34 +77,62 @@ static struct msg_proof proof_of(struct world *world, raft_index index)
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
-    ck_assert_int_eq(node_ask(world_node(world, 1), &query, &arena, &answer, NULL), OK);
+    ck_assert_int_eq(node_ask(world_node(world, NODE), &query, &arena, &answer, NULL), OK);
     arena_done(&arena);
     return answer.proof;
 }
 
 START_TEST(only_an_erasure_is_proven_by_the_purge_of_erasures)
 {
-    raft_index other;
-    struct world *world = world_with_other_delete(&other);
-    send_as(world, "ann", "own");
-    raft_index erasure = erase_message(world, "own", 1);
-    world_run(world, PURGE_MS);
+    raft_index other_delete;
+    struct world *world = world_with_other_delete(&other_delete);
 
-    struct msg_proof proof = proof_of(world, erasure);
-    ck_assert(proof.is_purged);
-    ck_assert(!proof_of(world, other).is_purged);
+    raft_index erasure = erase_and_purge(world);
+
+    ck_assert(proof_of(world, erasure).is_purged);
+    ck_assert(!proof_of(world, other_delete).is_purged);
     ck_assert_uint_eq(count_leftovers(world), 1);
-
-    /* The routine purge proves the other delete, and leaves the time of the erasure as it is. */
-    world_node(world, 1)->options.erase_deadline_ms = 1000;
-    world_run(world, PURGE_MS);
-    ck_assert(proof_of(world, other).is_purged);
-    ck_assert_uint_gt(proof_of(world, other).purged_ms, proof.purged_ms);
-    ck_assert_uint_eq(proof_of(world, erasure).purged_ms, proof.purged_ms);
     world_free(world);
 }
 END_TEST
 
+START_TEST(the_routine_purge_keeps_the_time_of_an_earlier_erasure)
+{
+    raft_index other_delete;
+    struct world *world = world_with_other_delete(&other_delete);
+    raft_index erasure = erase_and_purge(world);
+    uint64_t erased_ms = proof_of(world, erasure).purged_ms;
+
+    run_routine_purge(world);
+
+    ck_assert(proof_of(world, other_delete).is_purged);
+    ck_assert_uint_gt(proof_of(world, other_delete).purged_ms, erased_ms);
+    ck_assert_uint_eq(proof_of(world, erasure).purged_ms, erased_ms);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(the_metrics_count_other_deletes_after_the_purge_of_an_erasure)
+{
+    struct world *world = world_with_other_delete(NULL);
+    world_run(world, PURGE_MS);
+    struct node_metrics before = test_metrics(world, NODE);
+    ck_assert_uint_eq(before.unpurged_deletes, 1);
+
+    (void)erase_and_purge(world);
+
+    /* The erasure counts too, until the routine purge has passed it. */
+    struct node_metrics after = test_metrics(world, NODE);
+    ck_assert_uint_eq(after.unpurged_deletes, 2);
+    ck_assert_uint_eq(after.unpurged_since_s, before.unpurged_since_s);
+
+    run_routine_purge(world);
+    ck_assert_uint_eq(test_metrics(world, NODE).unpurged_deletes, 0);
+    world_free(world);
+}
+END_TEST
+
+/* Whether a routine purge up to `target` would also rewrite the tables of deleted ranges. */
 static bool purge_takes_deleted_ranges(struct node *node, raft_index target)
 {
     struct store_purge purge = {0};
@@ -115,46 +148,52 @@ static bool purge_takes_deleted_ranges(struct node *node, raft_index target)
 
 START_TEST(too_many_range_tombstones_start_the_routine_purge)
 {
-    raft_index other;
-    struct world *world = world_with_other_delete(&other);
+    raft_index other_delete;
+    struct world *world = world_with_other_delete(&other_delete);
+    struct node *node = world_node(world, NODE);
     world_run(world, PURGE_MS);
     ck_assert_uint_eq(count_leftovers(world), 1);
-    ck_assert(!purge_takes_deleted_ranges(world_node(world, 1), other));
+    ck_assert(!purge_takes_deleted_ranges(node, other_delete));
 
-    struct store *store = world_node(world, 1)->store;
-    atomic_store(&store->engine->table_tombstones, store->table_tombstones_max + 1);
-    ck_assert(purge_takes_deleted_ranges(world_node(world, 1), other));
+    atomic_store(&node->store->engine->table_tombstones, node->store->table_tombstones_max + 1);
+
+    ck_assert(purge_takes_deleted_ranges(node, other_delete));
     world_run(world, PURGE_MS);
     ck_assert_uint_eq(count_leftovers(world), 0);
     world_free(world);
 }
 END_TEST
 
-/* In each channel, ann has deleted one message. The job by prefix is for older messages, and so forgets no channel. */
 START_TEST(an_erasure_with_too_many_channels_takes_the_whole_slot)
 {
     bool is_by_user = _i % 2 == 0, has_too_many = _i / 2 == 1;
-    int channels = (is_by_user ? JOB_USER_CHANNELS_MAX : JOB_LIST_MAX) + has_too_many;
-    struct world *world = world_with_other_delete(&(raft_index){0});
+    int channels_max = is_by_user ? JOB_USER_CHANNELS_MAX : JOB_LIST_MAX;
+    int channels = has_too_many ? channels_max + 1 : channels_max;
+    struct world *world = world_with_other_delete(NULL);
+
+    /* In each channel, a message of ann is deleted already. */
     for (int i = 0; i < channels; i++) {
         char name[32];
         (void)snprintf(name, sizeof(name), "room-%d", i);
-        send_as(world, "ann", name);
-        send_as(world, "bob", name);
-        run_command(world, test_delete(name, 1, 1));
+        commit(world, test_append_as("ann", name));
+        commit(world, test_append_as("bob", name));
+        commit(world, test_delete(name, 1, 1));
     }
 
-    struct command job = {COMMAND_DELETE_JOB,
-                          .delete_job = {.step = DELETE_JOB_BEGIN, .job = bytes_of_string("job-1"), .erases = true}};
-    if (is_by_user)
-        job.delete_job.selection.from_uid = bytes_of_string("ann");
-    else
-        job.delete_job.selection =
-            (struct selection){.channel_prefix = bytes_of_string("room-"), .before_ms = 1, .forget_channels = true};
-    raft_index began = run_command(world, command_encode(&job));
+    /* A job erases ann, or these channels. The latter is for older messages, and so forgets no channel. */
+    const struct selection by_user = {.from_uid = bytes_of_string("ann")};
+    const struct selection by_prefix = {
+        .channel_prefix = bytes_of_string("room-"), .before_ms = 1, .forget_channels = true};
+    const struct command job = {.kind = COMMAND_DELETE_JOB,
+                                .delete_job = {.step = DELETE_JOB_BEGIN,
+                                               .job = bytes_of_string("job-1"),
+                                               .selection = is_by_user ? by_user : by_prefix,
+                                               .erases = true}};
+    raft_index began = commit(world, command_encode(&job));
     world_run(world, PURGE_MS);
 
-    ck_assert_uint_gt(test_state(world, 1).proven.erased, began);
+    /* Only a purge of the whole slot removes the message in the other channel. */
+    ck_assert_uint_gt(test_state(world, NODE).proven.erased, began);
     ck_assert_uint_eq(count_leftovers(world), has_too_many ? 0 : 1);
     world_free(world);
 }
@@ -162,15 +201,15 @@ END_TEST
 
 START_TEST(an_erasure_searches_a_channel_with_many_deletes_whole)
 {
-    enum { DELETES = 300 };
-    struct world *world = world_with_other_delete(&(raft_index){0});
-    for (uint64_t seq = 1; seq <= DELETES; seq++) {
-        send_as(world, "ann", "own");
-        run_command(world, test_delete("own", seq, seq));
-    }
+    enum { DELETES = 300 }; /* more than the purge lists for one channel */
+    struct world *world = world_with_other_delete(NULL);
+    for (uint64_t seq = 1; seq <= DELETES; seq++)
+        (void)send_and_delete(world, "ann", "own", seq);
 
-    raft_index erasure = erase_message(world, "own", 1);
+    raft_index erasure = commit(world, test_erase("own", /* seq */ 1));
     world_run(world, PURGE_MS);
+
+    /* Only the message in the other channel is left. */
     ck_assert(proof_of(world, erasure).is_purged);
     ck_assert_uint_eq(count_leftovers(world), 1);
     world_free(world);
@@ -179,13 +218,14 @@ END_TEST
 
 Suite *suite_erasure(void)
 {
-    Suite *suite = suite_create("erasure");
-    TCase *tests = tcase_create("erasure");
-    tcase_add_test(tests, only_an_erasure_is_proven_by_the_purge_of_erasures);
-    tcase_add_loop_test(tests, an_erasure_with_too_many_channels_takes_the_whole_slot, 0, 4);
-    tcase_add_test(tests, an_erasure_searches_a_channel_with_many_deletes_whole);
-    tcase_add_test(tests, too_many_range_tombstones_start_the_routine_purge);
-    tcase_set_timeout(tests, 60);
-    suite_add_tcase(suite, tests);
+    Suite *suite = UNIT_SUITE("erasure", 60, only_an_erasure_is_proven_by_the_purge_of_erasures,
+                              the_routine_purge_keeps_the_time_of_an_earlier_erasure,
+                              the_metrics_count_other_deletes_after_the_purge_of_an_erasure,
+                              too_many_range_tombstones_start_the_routine_purge,
+                              an_erasure_searches_a_channel_with_many_deletes_whole);
+    TCase *loops = tcase_create("loops");
+    tcase_set_timeout(loops, 60);
+    tcase_add_loop_test(loops, an_erasure_with_too_many_channels_takes_the_whole_slot, 0, 4);
+    suite_add_tcase(suite, loops);
     return suite;
 }
