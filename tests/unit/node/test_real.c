@@ -543,44 +543,69 @@ static void trio_expect_equal(struct trio *trio, uint32_t slot)
     ck_abort_msg("replicas are not equal");
 }
 
+/* The slot of the caller with this number. */
+static uint32_t trio_slot(struct trio *trio, int number)
+{
+    char name[16];
+    return caller_slot(&(struct caller){.node = trio->nodes[0], .number = number}, name);
+}
+
+enum { AWAY = 1 }; /* the node of a trio that has to catch up */
+enum { SHARED = 80, MISSED = 30, FIRST_DELETED = 10, LAST_DELETED = 60 };
+
+static void trio_append_shared(struct trio *trio, int number)
+{
+    for (int i = 0; i < SHARED; i++)
+        (void)trio_append(trio, i % 3, number);
+}
+
+/* A delete and more messages, while node AWAY is down. */
+static void trio_write_missed(struct trio *trio, int number)
+{
+    trio_delete(trio, /* node */ 0, number, FIRST_DELETED, LAST_DELETED);
+    for (int i = 0; i < MISSED; i++)
+        (void)trio_append(trio, i % 2 == 0 ? 0 : 2, number);
+}
+
+static void trio_expect_caught_up(struct trio *trio, int number)
+{
+    trio_expect(trio, number, SHARED + MISSED - (LAST_DELETED - FIRST_DELETED + 1));
+    trio_expect_equal(trio, trio_slot(trio, number));
+}
+
 START_TEST(a_node_catches_up_by_delta_and_by_full_install)
 {
+    enum { BY_DELTA = 5, BY_FULL = 6 }; /* numbers of callers, whose channels are in different slots */
     struct trio trio;
-    trio_init(&trio, 20100, true);
-    struct caller caller;
-    caller_init(&caller, trio.nodes[0], 5);
-    char name[16];
-    uint32_t slot = caller_slot(&caller, name);
-    caller_done(&caller);
-    for (int i = 0; i < 80; i++)
-        (void)trio_append(&trio, i % 3, 5);
-    node_stop(trio.nodes[1], 5000);
-    trio_delete(&trio, 0, 5, 10, 60);
-    for (int i = 0; i < 30; i++)
-        (void)trio_append(&trio, i % 2 * 2, 5);
-    struct node_admin *admin = trio_order(&trio, 0, NODE_CALL_COMPACT, 5, 0, false);
-    ck_assert_uint_eq(admin->items_count, 3);
-    free(admin);
-    trio_start(&trio, 1);
-    trio_expect(&trio, 5, 110 - 51);
-    trio_expect_equal(&trio, slot);
-    for (int attempt = 0; attempt < 1200 && trio_catchups(&trio, NODE_BY_DELTA) == 0; attempt++)
-        nap(50);
+    trio_init(&trio, /* first port */ 20100, /* has_short_log */ true);
+    ck_assert_uint_ne(trio_slot(&trio, BY_DELTA), trio_slot(&trio, BY_FULL));
+    trio_append_shared(&trio, BY_DELTA);
+    trio_append_shared(&trio, BY_FULL);
+
+    /* A node misses entries that then leave the log. */
+    node_stop(trio.nodes[AWAY], TEST_CALL_MS);
+    trio_write_missed(&trio, BY_DELTA);
+    struct node_admin *compacted =
+        trio_order(&trio, /* node */ 0, NODE_CALL_COMPACT, BY_DELTA, /* to */ 0, /* force */ false);
+    ck_assert_uint_eq(compacted->items_count, 3);
+    free(compacted);
+
+    trio_start(&trio, AWAY);
+    trio_expect_caught_up(&trio, BY_DELTA);
+    unit_wait_for(trio_catchups(&trio, NODE_BY_DELTA) > 0);
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_DELTA), 1);
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_FULL), 0);
-    /* The same after the delete records were removed, too. */
-    node_stop(trio.nodes[1], 5000);
-    trio_delete(&trio, 0, 5, 61, 70);
-    for (int i = 0; i < 30; i++)
-        (void)trio_append(&trio, i % 2 * 2, 5);
-    free(trio_order(&trio, 2, NODE_CALL_COLLECT, 5, 0, true));
-    nap(11000); /* until log entries that were kept for the first catch-up are removed */
-    free(trio_order(&trio, 0, NODE_CALL_COMPACT, 5, 0, false));
-    trio_start(&trio, 1);
-    trio_expect(&trio, 5, 140 - 61);
-    trio_expect_equal(&trio, slot);
-    for (int attempt = 0; attempt < 1200 && trio_catchups(&trio, NODE_BY_FULL) == 0; attempt++)
-        nap(50);
+
+    /* The next time, the record of the delete is removed too. This needs another slot, because the first one keeps its
+     * log for NODE_CATCHUP_KEEP_MS. */
+    node_stop(trio.nodes[AWAY], TEST_CALL_MS);
+    trio_write_missed(&trio, BY_FULL);
+    free(trio_order(&trio, /* node */ 2, NODE_CALL_COLLECT, BY_FULL, /* to */ 0, /* force */ true));
+    free(trio_order(&trio, /* node */ 0, NODE_CALL_COMPACT, BY_FULL, /* to */ 0, /* force */ false));
+
+    trio_start(&trio, AWAY);
+    trio_expect_caught_up(&trio, BY_FULL);
+    unit_wait_for(trio_catchups(&trio, NODE_BY_FULL) > 0);
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_FULL), 1);
     trio_done(&trio);
 }
