@@ -5,6 +5,7 @@
 #include "helpers.h"
 #include "memdisk_internal.h"
 #include "msg/retention.h"
+#include "node/limits.h"
 #include "node/state/node_state.h"
 #include "sys/log.h"
 
@@ -505,23 +506,25 @@ static uint64_t steps_of_a_minute(struct world *world, node_id id)
     return memdisk_steps(world->machines[id].disk) - before;
 }
 
-/* The record of a requested delete stays, and the removed records of expiries are before it. Open snapshots keep their
- * tombstones, as RocksDB does until a compaction. */
 START_TEST(the_loop_does_not_pass_removed_delete_records)
 {
-    enum { NODES = 3, EXPIRIES = 1000 };
+    enum { NODES = 3, EXPIRIES = 1000, HOUR_MS = 60 * MINUTE_MS };
     node_id leader;
     struct world *world = test_world(NODES, &leader);
     for (node_id id = 1; id <= NODES; id++)
-        world_node(world, id)->options.erase_deadline_ms = 2000;
+        world_node(world, id)->options.erase_deadline_ms = 2 * NODE_SECOND_MS;
+
+    /* The delete log has many records of expiries, that of a requested delete, and some more of expiries. */
     set_rule(world, leader, (struct retention){.max_messages = 1});
     expire_in_channels(world, leader, EXPIRIES);
     expire_in_channels(world, leader, EXPIRIES);
-    send_to(world, leader, "c", 1);
+    send_to(world, leader, "c", /* count */ 1);
     delete_seqs(world, leader, 1, 1);
     expire_in_channels(world, leader, 2 * KEPT_RECORDS);
     world_run(world, MINUTE_MS); /* until all is purged */
 
+    /* A limit removes the old expiries, but not the requested delete. Open snapshots keep their tombstones, as RocksDB
+     * does until a compaction. */
     struct store_snapshot *pins[NODES + 1];
     for (node_id id = 1; id <= NODES; id++)
         pins[id] = store_snapshot_new(world->machines[id].store);
@@ -530,19 +533,18 @@ START_TEST(the_loop_does_not_pass_removed_delete_records)
     ck_assert_uint_eq(test_state(world, leader).delete_log_count, KEPT_RECORDS + 1);
     ck_assert_uint_lt(steps_of_a_minute(world, leader), EXPIRIES);
 
-    /* A new leader passes them once, and not on its loop. */
+    /* A new leader has to pass the tombstones. It leaves that to a background task, and reports if that hangs. */
     node_id next = node_after(leader, NODES);
-    struct test_call call;
     world->machines[next].is_background_stalled = true;
-    ck_assert_int_eq(test_call_transfer(world, leader, &call, 0, next, 1000), OK);
-    test_wait(world, &call, 1000);
-    ck_assert_int_eq(call.call.err, OK);
+    struct test_call call;
+    ck_assert_int_eq(test_call_transfer(world, leader, &call, /* slot */ 0, next, TEST_QUICK_MS), OK);
+    test_wait_ok(world, &call, TEST_QUICK_MS);
     test_call_done(&call);
     ck_assert_uint_lt(steps_of_a_minute(world, next), EXPIRIES);
-    world_run(world, 60 * MINUTE_MS);
-    struct node_metrics metrics;
-    node_get_metrics(world_node(world, next), &metrics);
-    ck_assert_int_gt(metrics.overdue[NODE_WORK_DELETE_LOG].ms, 0);
+    world_run(world, HOUR_MS);
+    ck_assert_uint_gt(test_metrics(world, next).overdue[NODE_WORK_DELETE_LOG].ms, 0);
+
+    /* It passes them only once. */
     world->machines[next].is_background_stalled = false;
     world_run(world, MINUTE_MS);
     ck_assert_uint_lt(steps_of_a_minute(world, next), EXPIRIES);
@@ -572,12 +574,15 @@ START_TEST(retention_with_a_full_delete_log_is_not_logged)
     ck_assert_ptr_nonnull(file);
     log_set_fd(fileno(file));
     log_set(LOG_LEVEL_INFO, LOG_FORMAT_TEXT);
+
+    /* Each round makes more records than the delete log keeps. */
     for (int round = 0; round < ROUNDS; round++)
         expire_in_channels(world, leader, CHANNELS);
-    world_run(world, 10000);
-    log_set_fd(2);
+    world_run(world, NODE_COLLECT_INTERVAL_MS);
+    log_set_fd(STDERR_FILENO);
     ck_assert_uint_eq(test_state(world, leader).delete_log_count, KEPT_RECORDS);
 
+    /* No node has logged a line. */
     char line[1024];
     rewind(file);
     ck_assert_msg(fgets(line, sizeof(line), file) == NULL, "%s", line);

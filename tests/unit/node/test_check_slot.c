@@ -695,31 +695,27 @@ START_TEST(checks_and_copies_follow_the_size_of_the_store)
 }
 END_TEST
 
-/* A snapshot of the test stands for that of an earlier slot of the check, because simulated pauses take no time. */
 START_TEST(a_check_does_not_pause_while_a_purge_waits_for_snapshots)
 {
-    static char payload[100000];
-    node_id leader;
-    struct arena arena;
-    struct world *world = three(21, 0, &leader);
-    struct machine *waiting = &world->machines[1], *purged = &world->machines[2];
-    arena_init(&arena);
+    enum { MESSAGES = 3, PURGE_MS = 5000, CHECK_MS = 3000 };
+    static char payload[100000]; /* so large that a check pauses to keep its rate */
     memset(payload, 'x', sizeof(payload) - 1);
-    for (int i = 0; i < 3; i++)
+    node_id leader;
+    struct world *world = three(/* seed */ 21, /* interval_ms */ 0, &leader);
+    struct machine *waiting = &world->machines[1], *purged = &world->machines[2];
+    for (int i = 0; i < MESSAGES; i++)
         (void)test_send(world, leader, payload);
 
+    /* On one node a snapshot holds up the purge of an erasure. It stands for the snapshot of an earlier slot of the
+     * check, because simulated pauses take no time. */
     struct store_snapshot *snapshot = store_snapshot_new(waiting->store);
-    const struct command erasure = {
-        .kind = COMMAND_DELETE,
-        .flags = COMMAND_ERASE,
-        .delete_ = {.channel = test_channel("c"), .ranges = &(struct range){1, 1}, .ranges_count = 1}};
-    struct test_call call;
-    ck_assert_int_eq(test_call_command(world, leader, &call, 0, command_encode(&erasure), 2000), OK);
-    test_wait(world, &call, 2000);
-    test_call_done(&call);
-    world_run(world, 5000);
+    (void)test_commit(world, leader, /* slot */ 0, test_erase("c", /* seq */ 1));
+    world_run(world, PURGE_MS);
 
-    ck_assert_int_eq(check(world, leader, 3000, &arena).state, NODE_JOB_DONE);
+    struct arena arena;
+    arena_init(&arena);
+    ck_assert_int_eq(check(world, leader, CHECK_MS, &arena).state, NODE_JOB_DONE);
+
     ck_assert_uint_eq(waiting->paused_us, 0);
     ck_assert_uint_gt(purged->paused_us, 0);
     store_snapshot_free(waiting->store, snapshot);

@@ -4,10 +4,18 @@
 
 #include "helpers.h"
 #include "node/calls/calls.h"
+#include "node/limits.h"
 #include "node/state/node_state.h"
 #include "node/upkeep/upkeep.h"
 
 Suite *suite_delete_job(void);
+
+enum {
+    NODES = 3,
+    MINUTE_MS = 60 * NODE_SECOND_MS,
+    HOUR_MS = 60 * MINUTE_MS,
+    JOB_MS = 10 * NODE_SECOND_MS /* a small job has ended, and all nodes that are up have purged it */
+};
 
 static enum err send_as(struct world *world, node_id id, const char *user, const char *channel)
 {
@@ -74,6 +82,8 @@ static struct msg_delete_job job_of(struct world *world, node_id id, struct aren
     return answer.delete_jobs.items[0];
 }
 
+enum { MESSAGES_OF_BOB = 105, MESSAGES_OF_ANN = 15 };
+
 static void fill(struct world *world, node_id id)
 {
     static const char *const channels[] = {"a", "b", "c"};
@@ -81,38 +91,47 @@ static void fill(struct world *world, node_id id)
         ck_assert_int_eq(send_as(world, id, "bob", channels[i % 3]), OK);
         ck_assert_int_eq(send_as(world, id, i % 4 == 0 ? "ann" : "bob", channels[i % 3]), OK);
     }
-    ck_assert_uint_eq(count_of(world, id, "bob"), 105);
+    ck_assert_uint_eq(count_of(world, id, "bob"), MESSAGES_OF_BOB);
 }
 
-/* While a member is down, the messages and the name are gone on the others, but the job is not proven. */
 START_TEST(a_job_is_proven_when_every_member_has_deleted)
 {
     struct arena arena;
     arena_init(&arena);
     node_id leader;
-    struct world *world = test_world(3, &leader);
-    node_id down = node_after(leader, 3);
+    struct world *world = test_world(NODES, &leader);
+    node_id down = node_after(leader, NODES);
     fill(world, leader);
-    world_run(world, 1000);
+    world_run(world, NODE_LAZY_SYNC_MS);
+
+    /* A job erases bob while a member is down. A message that he sends later stays. */
     world_crash(world, down, MEMDISK_KEEP_ALL);
-    begin(world, leader, "bob", false);
-    ck_assert_int_eq(send_as(world, leader, "bob", "a"), OK); /* later: it stays */
-    world_run(world, 10000);
+    begin(world, leader, "bob", /* blocks */ false);
+    ck_assert_int_eq(send_as(world, leader, "bob", "a"), OK);
+    world_run(world, JOB_MS);
+
+    /* On the others, the messages and the name are gone, and the purge is due. But the job is not proven. */
     ck_assert_uint_eq(count_of(world, leader, "bob"), 1);
-    ck_assert_uint_eq(count_of(world, leader, "ann"), 15);
+    ck_assert_uint_eq(count_of(world, leader, "ann"), MESSAGES_OF_ANN);
+    ck_assert_uint_gt(test_state(world, leader).erase, 0);
     struct msg_delete_job job = job_of(world, leader, &arena);
-    ck_assert(job.state == DELETE_JOB_DONE && !job.is_applied_everywhere && !job.is_purged_everywhere);
-    ck_assert_uint_eq(job.messages, 105);
-    ck_assert_uint_gt(test_state(world, leader).erase, 0); /* the others purge their files now */
+    ck_assert_int_eq(job.state, DELETE_JOB_DONE);
+    ck_assert_uint_eq(job.messages, MESSAGES_OF_BOB);
     ck_assert_uint_eq(job.selection.from_uid.len, 0);
+    ck_assert(!job.is_applied_everywhere);
+    ck_assert(!job.is_purged_everywhere);
+
     test_start(world, down);
-    world_run(world, 10000);
-    for (node_id id = 1; id <= 3; id++) {
-        job = job_of(world, id, &arena);
-        ck_assert(job.state == DELETE_JOB_DONE && job.is_applied_everywhere && job.is_purged_everywhere);
-        ck_assert_uint_eq(job.messages, 105);
-        ck_assert_uint_eq(job.selection.from_uid.len, 0); /* the name is forgotten */
+    world_run(world, JOB_MS);
+
+    for (node_id id = 1; id <= NODES; id++) {
         ck_assert_uint_eq(count_of(world, id, "bob"), 1);
+        job = job_of(world, id, &arena);
+        ck_assert_int_eq(job.state, DELETE_JOB_DONE);
+        ck_assert_uint_eq(job.messages, MESSAGES_OF_BOB);
+        ck_assert_uint_eq(job.selection.from_uid.len, 0);
+        ck_assert(job.is_applied_everywhere);
+        ck_assert(job.is_purged_everywhere);
     }
     arena_done(&arena);
     world_free(world);
@@ -297,21 +316,29 @@ END_TEST
 
 START_TEST(a_job_that_waits_for_a_member_becomes_overdue)
 {
+    enum { ALLOWED_MS = HOUR_MS, MARGIN_MS = 10 * NODE_SECOND_MS };
     node_id leader;
-    struct world *world = test_world(3, &leader);
+    struct world *world = test_world(NODES, &leader);
+    node_id stopped_follower = node_after(leader, NODES);
     ck_assert_int_eq(send_as(world, leader, "bob", "c"), OK);
-    node_id stopped_follower = node_after(leader, 3);
+
+    /* The job cannot be proven without the follower. */
     world_stop(world, stopped_follower);
-    begin(world, leader, "bob", false);
-    world_run(world, 3590000);
+    begin(world, leader, "bob", /* blocks */ false);
+    world_run(world, ALLOWED_MS - MARGIN_MS);
     for (int work = 0; work < NODE_WORKS; work++)
         ck_assert_uint_eq(overdue_of(world, leader, (enum node_work)work).ms, 0);
-    world_run(world, 20000);
+
+    /* Now it is late by about the margin. */
+    world_run(world, 2 * MARGIN_MS);
     struct node_overdue late = overdue_of(world, leader, NODE_WORK_JOB);
-    ck_assert(late.ms > 5000 && late.ms < 15000 && late.slot == 0);
+    ck_assert_uint_gt(late.ms, MARGIN_MS / 2);
+    ck_assert_uint_lt(late.ms, MARGIN_MS + MARGIN_MS / 2);
+    ck_assert_int_eq(late.slot, 0);
     ck_assert_str_eq(late.blocked_by, "replica_behind");
+
     test_start(world, stopped_follower);
-    world_run(world, 20000);
+    world_run(world, 2 * JOB_MS);
     ck_assert_uint_eq(overdue_of(world, leader, NODE_WORK_JOB).ms, 0);
     world_free(world);
 }
@@ -375,23 +402,28 @@ static uint32_t count_jobs(struct world *world, node_id id)
     return answer.delete_jobs.count;
 }
 
-/* No delete follows the job. Its row is removed anyway, but only when it is old. */
 START_TEST(an_old_job_is_removed_from_a_slot_without_deletes)
 {
+    enum { RETENTION_MS = MINUTE_MS };
     node_id leader;
     struct world_options options;
-    world_options_init(&options, 3, 1);
-    options.node.delete_log_retention_ms = 60000;
+    world_options_init(&options, NODES, /* seed */ 1);
+    options.node.delete_log_retention_ms = RETENTION_MS;
     struct world *world = test_world_of(&options, &leader);
-    begin(world, leader, "bob", false);
-    world_run(world, 50000);
+
+    /* The job finds no message, and no delete follows it. */
+    begin(world, leader, "bob", /* blocks */ false);
+    world_run(world, RETENTION_MS - NODE_COLLECT_INTERVAL_MS);
     ck_assert_uint_eq(count_jobs(world, leader), 1);
-    for (node_id id = 1; id <= 3; id++)
+
+    /* After a restart, only its row tells the nodes that there is something to remove. */
+    for (node_id id = 1; id <= NODES; id++)
         world_stop(world, id);
-    for (node_id id = 1; id <= 3; id++)
+    for (node_id id = 1; id <= NODES; id++)
         test_start(world, id);
-    world_run(world, 60000);
-    for (node_id id = 1; id <= 3; id++)
+    world_run(world, RETENTION_MS);
+
+    for (node_id id = 1; id <= NODES; id++)
         ck_assert_uint_eq(count_jobs(world, id), 0);
     world_free(world);
 }
@@ -527,20 +559,23 @@ END_TEST
 
 START_TEST(a_forced_collection_continues_until_it_is_done)
 {
-    struct world *world = test_world(1, NULL);
-    for (int i = 0; i <= WORK_FLOOR_JOBS + 1; i++) {
+    enum { JOBS = WORK_FLOOR_JOBS + 2 }; /* more than one command removes */
+    enum { ENTRIES_PER_JOB = 2 };        /* its begin and its end */
+    struct world *world = test_world(/* nodes */ 1, NULL);
+    for (int i = 0; i < JOBS; i++) {
         char id[16];
         (void)snprintf(id, sizeof(id), "job-%d", i);
-        step(world, 1, &(struct command_delete_job){DELETE_JOB_BEGIN, bytes_of_string(id), .erases = true});
+        step(world, 1,
+             &(struct command_delete_job){.step = DELETE_JOB_BEGIN, .job = bytes_of_string(id), .erases = true});
     }
-    world_run(world, 20000);
+    world_run(world, 2 * JOB_MS);
 
-    struct test_call call;
-    ck_assert_int_eq(test_call_admin(world, 1, &call, 0, NODE_CALL_COLLECT, 0, /* force */ true, 5000), OK);
-    test_wait(world, &call, 5000);
-    ck_assert_int_eq(call.call.err, OK);
-    ck_assert_uint_gt(call.call.admin->floor_after, 2 * WORK_FLOOR_JOBS);
-    ck_assert_uint_eq(test_state(world, 1).requested_floor, call.call.admin->floor_after);
+    struct test_call call = {.call = {.kind = NODE_CALL_COLLECT, .collect.force_floor = true}};
+    ck_assert_int_eq(test_call_start(world, 1, &call, TEST_CALL_MS), OK);
+    test_wait_ok(world, &call, TEST_CALL_MS);
+
+    ck_assert_uint_gt(call.call.admin->floor_after, ENTRIES_PER_JOB * WORK_FLOOR_JOBS);
+    ck_assert_uint_eq(call.call.admin->floor_after, test_state(world, 1).requested_floor);
     test_call_done(&call);
     world_free(world);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "helpers.h"
+#include "node/limits.h"
 #include "node/members/state.h"
 #include "node/state/node_state.h"
 #include "wire/command.h"
@@ -12,6 +13,7 @@
 Suite *suite_member(void);
 
 enum { SLOTS = 4, CHANGE_MS = 60000 };
+enum { SETTLE_MS = 5000 }; /* the nodes have connected, and each slot has a leader that is up */
 
 /* Starts `founders` of `nodes`. They create the cluster, with at most three replicas of each
  * slot. */
@@ -523,25 +525,32 @@ static bool may_return(struct world *world, slot_id slot, node_id id)
 
 START_TEST(a_leaving_member_counts_for_deletes_until_it_is_removed)
 {
-    struct world *world = member_world(4, 3, 3);
-    struct node_member_change namesake = adding(4, 3);
-    uint32_t seen = 0;
-    world_crash(world, 3, MEMDISK_KEEP_ALL);
-    world_run(world, 10000);
-    if (_i == 1) {
-        world->machines[3].is_away = true;
-        world_rename(world, 4, 3);
-        strcpy(namesake.name, "3");
+    enum { OLD = 3, NEW = 4, SLOT = 0, LOOK_EVERY_MS = 50, LOOKS_MAX = 1000 };
+    bool keeps_name = _i == 1;
+    struct world *world = member_world(/* nodes */ 4, /* founders */ 3, /* seed */ 3);
+    world_crash(world, OLD, MEMDISK_KEEP_ALL);
+    world_run(world, 2 * SETTLE_MS);
+
+    /* A new node replaces the one that is down. */
+    struct node_member_change replacement = adding(NEW, /* replaces */ OLD);
+    if (keeps_name) {
+        world->machines[OLD].is_away = true;
+        world_rename(world, NEW, OLD);
+        (void)snprintf(replacement.name, sizeof(replacement.name), "%d", OLD);
     }
-    (void)change(world, 1, namesake, NULL);
-    test_start(world, 4);
-    for (int i = 0; i < 1000 && members_is_live(members_find(world_table(world), 3)); i++) {
-        world_run(world, 50);
-        seen += may_return(world, 0, 3);
+    (void)change(world, 1, replacement, /* error text */ NULL);
+    test_start(world, NEW);
+
+    /* For a while the old node has no replica, but could still return with its rows. */
+    uint32_t times_awaited = 0;
+    for (int i = 0; i < LOOKS_MAX && members_is_live(members_find(world_table(world), OLD)); i++) {
+        world_run(world, LOOK_EVERY_MS);
+        times_awaited += may_return(world, SLOT, OLD);
     }
-    ck_assert_uint_gt(seen, 0);
+    ck_assert_uint_gt(times_awaited, 0);
+
     wait_through(world);
-    ck_assert(!may_return(world, 0, 3));
+    ck_assert(!may_return(world, SLOT, OLD));
     world_free(world);
 }
 END_TEST
@@ -625,56 +634,47 @@ START_TEST(a_draining_node_leads_nothing)
 }
 END_TEST
 
-static uint64_t delete_in(struct world *world, node_id id, uint64_t start, uint64_t end)
+static raft_index floor_of(struct world *world, slot_id slot)
 {
-    struct test_call call;
-    slot_id slot = channel_slot(test_channel("c"), SLOTS);
-    ck_assert_int_eq(test_call_command(world, id, &call, slot, test_delete("c", start, end), 5000), OK);
-    test_wait(world, &call, 6000);
-    ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
-    uint64_t index = call.call.result->log_index;
-    test_call_done(&call);
-    return index;
+    struct msg_slot_state state;
+    ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, 1)), slot, &state, NULL), OK);
+    return state.floor;
 }
 
-/* While a member is down, its delete records are kept. After it was removed they are
- * not. */
 START_TEST(a_member_that_is_down_keeps_delete_records_until_it_is_removed)
 {
+    enum { ADDED = 4, MESSAGES = 20, COLLECT_MS = 3 * NODE_COLLECT_INTERVAL_MS };
+    slot_id slot = channel_slot(test_channel("c"), SLOTS);
     struct world_options options;
-    world_options_init(&options, 4, 8);
+    world_options_init(&options, /* nodes */ 4, /* seed */ 8);
     options.founders = 3;
     options.has_handshakes = true;
     options.node.slot_count = SLOTS;
-    options.node.replica_count = 5; /* so that node 4 gets every slot */
-    options.node.delete_log_retention_ms = 1000;
+    options.node.replica_count = 5; /* so that the added node gets every slot */
+    options.node.delete_log_retention_ms = NODE_SECOND_MS;
     struct world *world = test_world_of(&options, NULL);
-    test_start(world, 4);
-    slot_id slot = channel_slot(test_channel("c"), SLOTS);
+
+    /* A node is added, and then goes down. */
+    test_start(world, ADDED);
     ck_assert_uint_ne(world_elect(world, slot), 0);
-    world_run(world, 5000);
-    (void)change(world, 1, adding(4, 0), NULL);
+    world_run(world, SETTLE_MS);
+    (void)change(world, 1, adding(ADDED, /* replaces */ 0), /* error text */ NULL);
     wait_through(world);
-    world_crash(world, 4, MEMDISK_KEEP_ALL);
-    world_run(world, 5000); /* it may have led the slot */
-    for (int i = 0; i < 20; i++) {
-        struct test_call call;
-        ck_assert_int_eq(test_call_command(world, 1, &call, slot, test_append("c", "text", NULL), 5000), OK);
-        test_wait(world, &call, 6000);
-        ck_assert_int_eq(call.call.err, OK);
-        test_call_done(&call);
-    }
-    uint64_t index = delete_in(world, 1, 5, 9);
-    world_run(world, 30000);
-    struct msg_slot_state state;
-    struct why why = {0};
-    ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, 1)), slot, &state, &why), OK);
-    ck_assert_uint_lt(state.floor, index);
-    (void)change(world, 1, doing(NODE_MEMBER_REMOVE, 4), NULL);
+    world_crash(world, ADDED, MEMDISK_KEEP_ALL);
+    world_run(world, SETTLE_MS);
+
+    /* The record of a delete that it misses stays beyond its retention. */
+    for (int i = 0; i < MESSAGES; i++)
+        (void)test_commit(world, 1, slot, test_append("c", "text", NULL));
+    raft_index delete_index = test_commit(world, 1, slot, test_delete("c", 5, 9));
+    world_run(world, COLLECT_MS);
+    ck_assert_uint_lt(floor_of(world, slot), delete_index);
+
+    (void)change(world, 1, doing(NODE_MEMBER_REMOVE, ADDED), /* error text */ NULL);
     wait_through(world);
-    world_run(world, 30000);
-    ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, 1)), slot, &state, &why), OK);
-    ck_assert_uint_ge(state.floor, index);
+    world_run(world, COLLECT_MS);
+
+    ck_assert_uint_ge(floor_of(world, slot), delete_index);
     world_free(world);
 }
 END_TEST

@@ -176,12 +176,15 @@ END_TEST
 
 START_TEST(local_reads_are_refused_during_an_install)
 {
-    node_id leader, away;
-    struct world *world = installing_world(&leader, &away);
+    node_id leader, installing;
+    struct world *world = installing_world(&leader, &installing);
+
     struct msg_query query = page_query();
     struct test_call call;
-    ck_assert_int_eq(test_call_query(world, away, &call, 0, NODE_LOCAL, &query, 1000), OK);
-    test_wait(world, &call, 1100);
+    ck_assert_int_eq(test_call_query(world, installing, &call, /* slot */ 0, NODE_LOCAL, &query, TEST_QUICK_MS), OK);
+    test_wait(world, &call, TEST_QUICK_MS);
+
+    /* The client learns why, and when to try again. */
     ck_assert_int_eq(call.call.err, ERR_UNREADY);
     ck_assert_ptr_nonnull(strstr(call.call.why.text, "being brought up to date"));
     ck_assert_uint_gt(call.call.retry_after_ms, 0);

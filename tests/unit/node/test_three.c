@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "helpers.h"
+#include "node/limits.h"
 #include "node/calls/admin_codec.h"
 #include "node/driver.h"
 #include "node/state/node_state.h"
@@ -255,28 +256,30 @@ END_TEST
 
 START_TEST(old_entries_for_a_late_peer_come_from_the_disk)
 {
+    enum { NODES = 3, MISSED = 50, PAYLOAD_BYTES = 20000, CATCH_UP_MS = 5000 };
+    static char payload[PAYLOAD_BYTES + 1];
+    memset(payload, 'x', PAYLOAD_BYTES);
     node_id leader;
-    struct world *world = test_world(3, &leader);
-    node_id down = node_after(leader, 3);
-    world_crash(world, down, 0);
-    static char payload[20001];
-    memset(payload, 'x', 20000);
-    for (int i = 0; i < 50; i++)
+    struct world *world = test_world(NODES, &leader);
+    node_id late = node_after(leader, NODES), third = third_node(leader, late);
+
+    world_crash(world, late, /* unsynced batches that survive */ 0);
+    for (int i = 0; i < MISSED; i++)
         (void)test_send(world, leader, payload);
-    /* A restart empties the cache of recent entries, so the entries that the peer needs come
-     * from the store. */
-    world_run(world, 2000);
-    node_id third = third_node(leader, down);
+    world_run(world, 2 * NODE_LAZY_SYNC_MS);
+
+    /* After a restart, the others have none of these entries in memory. */
     world_crash(world, leader, 0);
     world_crash(world, third, 0);
-    for (node_id id = 1; id <= 3; id++)
+    for (node_id id = 1; id <= NODES; id++)
         test_start(world, id);
-    node_id next = world_elect(world, 0);
+    node_id next = world_elect(world, /* slot */ 0);
     ck_assert_uint_ne(next, 0);
-    ck_assert_uint_ne(next, down);
-    world_run(world, 5000);
+    ck_assert_uint_ne(next, late);
+    world_run(world, CATCH_UP_MS);
+
     expect_equal(world);
-    ck_assert_uint_eq(test_count(world, down), 50);
+    ck_assert_uint_eq(test_count(world, late), MISSED);
     world_free(world);
 }
 END_TEST
@@ -628,23 +631,28 @@ END_TEST
 
 START_TEST(a_peer_gets_a_copy_instead_of_a_damaged_entry)
 {
+    enum { NODES = 3, MISSED = 5, DAMAGED_BYTES = 600, FLIP_EVERY = 20, SETTLE_MS = 3 * NODE_LAZY_SYNC_MS };
     node_id leader;
-    struct world *world = test_world(3, &leader);
-    node_id behind = node_after(leader, 3);
-    world_run(world, 3000);
+    struct world *world = test_world(NODES, &leader);
+    node_id behind = node_after(leader, NODES);
+    world_run(world, SETTLE_MS);
     world_crash(world, behind, MEMDISK_KEEP_ALL);
-    for (int i = 0; i < 5; i++)
+    for (int i = 0; i < MISSED; i++)
         (void)test_send(world, leader, "x");
-    struct memdisk *disk = world->machines[leader].disk;
-    for (uint64_t back = 0; back < 600; back += 20)
-        (void)memdisk_flip_log(disk, back, 1);
-    world_run(world, 3000);
-    struct group *group = node_group(world_node(world, leader), 0);
+
+    /* The entries that the peer has missed are damaged on the leader's disk, and leave its memory. */
+    for (uint64_t back = 0; back < DAMAGED_BYTES; back += FLIP_EVERY)
+        (void)memdisk_flip_log(world->machines[leader].disk, back, /* bit */ 1);
+    world_run(world, SETTLE_MS);
+    struct group *group = node_group(world_node(world, leader), /* slot */ 0);
     tail_evict(&group->tail, group->applied);
+
     test_start(world, behind);
-    world_run(world, 10000);
+    world_run(world, NODE_CATCHUP_IDLE_MS);
+
+    /* The peer's log begins after these entries, so it has got rows in their place. */
     ck_assert_int_eq(world->machines[leader].fatal, OK);
-    ck_assert_uint_ge(node_group(world_node(world, behind), 0)->base.index, 5);
+    ck_assert_uint_ge(node_group(world_node(world, behind), /* slot */ 0)->base.index, MISSED);
     world_free(world);
 }
 END_TEST

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Options that change while the node runs. Each kind must change what the node does. */
 #include "helpers.h"
+#include "node/limits.h"
 
 Suite *suite_tune(void);
 
@@ -102,54 +103,54 @@ START_TEST(log_retention_changes_at_runtime)
 }
 END_TEST
 
+static void send_and_delete(struct world *world)
+{
+    uint64_t seq = test_send(world, 1, "payload");
+    (void)test_commit(world, 1, /* slot */ 0, test_delete("c", seq, seq));
+}
+
 START_TEST(delete_log_retention_changes_at_runtime)
 {
     struct world_options options;
-    struct world *world = one(3, &options);
-    struct test_call call;
-    (void)test_send(world, 1, "payload");
-    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_delete("c", 1, 1), 1000), OK);
-    test_wait(world, &call, 1000);
-    ck_assert_int_eq(call.call.err, OK);
-    test_call_done(&call);
-    world_run(world, 60000);
+    struct world *world = one(/* seed */ 3, &options);
+    send_and_delete(world);
+    world_run(world, 6 * NODE_COLLECT_INTERVAL_MS);
     ck_assert_uint_eq(test_state(world, 1).delete_log_count, 1);
-    options.node.delete_log_retention_ms = 1000;
+
+    options.node.delete_log_retention_ms = NODE_SECOND_MS;
     tune(world, 1, &options);
-    world_run(world, 30000);
+    world_run(world, 3 * NODE_COLLECT_INTERVAL_MS);
+
     ck_assert_uint_eq(test_state(world, 1).delete_log_count, 0);
     world_free(world);
 }
 END_TEST
 
-static void send_and_delete(struct world *world)
-{
-    struct test_call call;
-    uint64_t seq = test_send(world, 1, "payload");
-    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_delete("c", seq, seq), 1000), OK);
-    test_wait(world, &call, 1000);
-    ck_assert_int_eq(call.call.err, OK);
-    test_call_done(&call);
-}
-
 START_TEST(a_delete_record_from_the_future_expires_with_a_later_one)
 {
+    enum { FUTURE_RECORDS = 5, RETENTION_MS = 120 * NODE_SECOND_MS, ADOPT_CLOCK_MS = 15 * NODE_SECOND_MS };
     const int64_t year_ms = 365 * 86400000ll;
     struct world_options options;
-    struct world *world = one(3, &options);
-    options.node.delete_log_retention_ms = 120000;
+    struct world *world = one(/* seed */ 3, &options);
+    options.node.delete_log_retention_ms = RETENTION_MS;
     tune(world, 1, &options);
+
+    /* Some deletes happen while the clock is a year ahead. */
     world->machines[1].wall_shift_ms += year_ms;
-    world_run(world, 15000);
-    for (int i = 0; i < 5; i++)
+    world_run(world, ADOPT_CLOCK_MS);
+    for (int i = 0; i < FUTURE_RECORDS; i++)
         send_and_delete(world);
+
+    /* One follows when the clock is right again. All stay while this one is young. */
     world->machines[1].wall_shift_ms -= year_ms;
-    world_run(world, 15000);
+    world_run(world, ADOPT_CLOCK_MS);
     send_and_delete(world);
-    world_run(world, 80000);
-    ck_assert_uint_eq(test_state(world, 1).delete_log_count, 6);
+    world_run(world, 2 * RETENTION_MS / 3);
+    ck_assert_uint_eq(test_state(world, 1).delete_log_count, FUTURE_RECORDS + 1);
+
+    /* They go together, and only a younger record is left. */
     send_and_delete(world);
-    world_run(world, 60000);
+    world_run(world, RETENTION_MS / 2);
     ck_assert_uint_eq(test_state(world, 1).delete_log_count, 1);
     world_free(world);
 }
