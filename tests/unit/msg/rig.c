@@ -4,6 +4,7 @@
 #include "msg/apply/state.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -123,6 +124,51 @@ struct msg_result *rig_apply(struct rig *rig, uint32_t slot, const struct comman
     if (rig->flush_each)
         rig_flush(rig);
     return result;
+}
+
+void rig_run(struct rig *rig, uint32_t slot, struct command command)
+{
+    msg_result_free(rig_apply(rig, slot, &command));
+}
+
+struct msg_edit_result rig_edit(struct rig *rig, const char *channel, uint64_t seq, uint64_t version,
+                                const char *payload)
+{
+    const struct command command = {.kind = COMMAND_EDIT,
+                                    .edit = {.channel = channel_of(channel),
+                                             .seq = seq,
+                                             .expected_version = version,
+                                             .payload = bytes_of_string(payload)}};
+    struct msg_result *result = rig_apply(rig, rig_slot(command.edit.channel), &command);
+    struct msg_edit_result edited = result->edited;
+    msg_result_free(result);
+    return edited;
+}
+
+bool rig_requested_purge(struct rig *rig, uint32_t slot, enum store_slot_key marker)
+{
+    struct row_purge_marker row;
+    rig_flush(rig);
+    ck_assert_int_eq(store_get_purge_marker(rig->store, slot, marker, &row), OK);
+    return row.log_index == rig->index[slot];
+}
+
+const char *rig_text(struct rig *rig, struct bytes bytes)
+{
+    char *text = arena_zero(&rig->arena, bytes.len + 1);
+    if (bytes.len > 0)
+        memcpy(text, bytes.data, bytes.len);
+    ck_assert_uint_eq(strlen(text), bytes.len);
+    return text;
+}
+
+const char *rig_next_channel(struct rig *rig, uint32_t slot, const char *prefix, uint32_t *number)
+{
+    char *name = arena_alloc(&rig->arena, CHANNEL_ID_MAX_BYTES + 1);
+    do
+        (void)snprintf(name, CHANNEL_ID_MAX_BYTES + 1, "%s%u", prefix, (*number)++);
+    while (rig_slot(channel_of(name)) != slot);
+    return name;
 }
 
 struct msg_append_result rig_append_part(struct rig *rig, const struct command_part *part)

@@ -41,6 +41,18 @@ struct message_body message_from(const char *payload, const char *from_uid, cons
 
 /* Encodes a command and applies it at the next index of the slot. Free the result. */
 struct msg_result *rig_apply(struct rig *rig, uint32_t slot, const struct command *command);
+/* The same, for a command whose result does not matter. */
+void rig_run(struct rig *rig, uint32_t slot, struct command command);
+/* Replaces the payload of a message that has this version. */
+struct msg_edit_result rig_edit(struct rig *rig, const char *channel, uint64_t seq, uint64_t version,
+                                const char *payload);
+/* Flushes, and returns whether the last entry of the slot has set this purge marker. */
+bool rig_requested_purge(struct rig *rig, uint32_t slot, enum store_slot_key marker);
+/* Returns a copy of the bytes as a string, for ck_assert_str_eq. It is valid until rig_clear. */
+const char *rig_text(struct rig *rig, struct bytes bytes);
+/* Returns a name that begins with prefix and belongs to the slot. *number counts the names that were tried, so each
+ * call returns another one. It is valid until rig_clear. */
+const char *rig_next_channel(struct rig *rig, uint32_t slot, const char *prefix, uint32_t *number);
 struct msg_append_result rig_append(struct rig *rig, const char *channel, struct message_body message);
 /* Appends n short messages without client_msg_no. */
 void rig_fill(struct rig *rig, const char *channel, uint32_t n);
