@@ -12,30 +12,41 @@ Suite *suite_forget(void);
 
 static const char name[] = "ann@bob";
 
+static uint32_t slot(void)
+{
+    return rig_slot(channel_of(name));
+}
+
 static struct msg_forgets plan(struct rig *rig)
 {
     struct msg_forgets ret;
-    struct msg_forgets_query query = {.slot = rig_slot(channel_of(name)), .below_index = UINT64_MAX};
+    struct msg_forgets_query query = {.slot = slot(), .below_index = UINT64_MAX};
     rig_flush(rig);
     ck_assert_ok(msg_plan_forgets(rig->msg, &query, &rig->arena, &ret, why));
     return ret;
 }
 
-/* Returns whether the channel is gone. */
-static bool apply(struct rig *rig, const struct command_forget *forget)
+/* Applies a FORGET as a node does, which first reads its rows. Returns whether the channel is gone. */
+static bool forget_by(struct rig *rig, const struct command_forget *forget)
 {
-    struct command command = {.kind = COMMAND_FORGET, .forget = *forget};
-    uint32_t slot = rig_slot(forget->channel);
+    const struct command command = {.kind = COMMAND_FORGET, .forget = *forget};
     struct blob *encoded = command_encode(&command);
-    ck_assert_ok(msg_check_needed_rows(rig->msg, slot, blob_bytes(encoded), why));
+    ck_assert_ok(msg_check_needed_rows(rig->msg, slot(), blob_bytes(encoded), why));
     blob_unref(encoded);
-    struct msg_result *result = rig_apply(rig, slot, &command);
+
+    struct msg_result *result = rig_apply(rig, slot(), &command);
     bool ret = result->deleted.logged;
     msg_result_free(result);
-    (void)rig_check(rig, slot);
+    (void)rig_check(rig, slot());
     return ret;
 }
 
+static bool plan_and_forget(struct rig *rig)
+{
+    return forget_by(rig, plan(rig).commands);
+}
+
+/* All messages of a user have the same number, so the second one is a retry. */
 static struct msg_append_result send_as(struct rig *rig, uint32_t user)
 {
     char from_uid[16];
@@ -43,6 +54,7 @@ static struct msg_append_result send_as(struct rig *rig, uint32_t user)
     return rig_append(rig, name, message_from("text", from_uid, "no"));
 }
 
+/* Opens the rig. Each of the users from 1 to `users` sends one message, and all messages are deleted. */
 static void fill_and_delete(struct rig *rig, uint32_t users)
 {
     rig_open_memory(rig);
@@ -52,11 +64,19 @@ static void fill_and_delete(struct rig *rig, uint32_t users)
     ck_assert_uint_eq(rig_delete(rig, name, 1, users).deleted_count, users);
 }
 
+/* A new user sends the next message, and it is deleted. As in fill_and_delete, the user's number is the seq. */
+static void send_and_delete(struct rig *rig, uint32_t user)
+{
+    ck_assert_uint_eq(send_as(rig, user).seq, user);
+    ck_assert_uint_eq(rig_delete(rig, name, user, user).deleted_count, 1);
+}
+
+/* Whether any key or value of the slot has the channel's name. */
 static bool has_name(struct rig *rig)
 {
     bool ret = false;
     for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++) {
-        struct store_raw_range range = {.family = family, .slot = rig_slot(channel_of(name))};
+        struct store_raw_range range = {.family = family, .slot = slot()};
         struct store_raw *raw = store_raw_open(rig->store, NULL, &range);
         while (store_raw_next(raw)) {
             struct bytes key = store_raw_key(raw), value = store_raw_value(raw);
@@ -70,51 +90,75 @@ static bool has_name(struct rig *rig)
 
 START_TEST(a_large_channel_is_forgotten_in_steps)
 {
-    enum { USERS = 2100 };
+    /* The first command ends among the dedup rows. Each later one takes a list of users. */
+    enum { USERS = WORK_FORGET_STEPS + 100, COMMANDS = 1 + (USERS + FORGET_USERS_MAX - 1) / FORGET_USERS_MAX };
     struct rig rig = {0};
-    uint32_t commands = 1;
     fill_and_delete(&rig, USERS);
-    for (; !apply(&rig, plan(&rig).commands); commands++)
-        ck_assert(has_name(&rig) && send_as(&rig, 1).deleted && commands < 10);
-    ck_assert_uint_eq(commands, 4); /* one for 2,000 records and retries, three for the users */
+
+    /* Between the commands, a retry still finds that its message is deleted. */
+    for (int i = 1; i < COMMANDS; i++) {
+        ck_assert(!plan_and_forget(&rig));
+        ck_assert(has_name(&rig));
+        ck_assert(send_as(&rig, 1).deleted);
+    }
+    ck_assert(plan_and_forget(&rig));
     ck_assert(!has_name(&rig));
+
+    /* So it does without the name, and it does not bring the channel back. */
     rig_reopen(&rig);
     struct msg_append_result retry = send_as(&rig, USERS);
-    ck_assert(retry.err == OK && retry.duplicate && retry.deleted && retry.seq == USERS);
+    ck_assert_int_eq(retry.err, OK);
+    ck_assert(retry.duplicate);
+    ck_assert(retry.deleted);
+    ck_assert_uint_eq(retry.seq, USERS);
     ck_assert_uint_eq(plan(&rig).count, 0);
+
+    /* Only this name continues after the old seqs. */
     ck_assert_uint_eq(send_as(&rig, USERS + 1).seq, USERS + 1);
     ck_assert_uint_eq(rig_append(&rig, "other", message_from("text", "user-1", "no")).seq, 1);
-    (void)rig_check(&rig, rig_slot(channel_of(name)));
+    (void)rig_check(&rig, slot());
     rig_close(&rig);
 }
 END_TEST
 
 START_TEST(a_send_after_the_plan_keeps_the_channel)
 {
+    enum { USERS = 2, LATECOMER = USERS + 1 };
     struct rig rig = {0};
-    fill_and_delete(&rig, 2);
-    struct msg_forgets old = plan(&rig);
-    ck_assert_uint_eq(send_as(&rig, 3).seq, 3);
-    ck_assert(!apply(&rig, old.commands));
-    ck_assert_uint_eq(rig_delete(&rig, name, 3, 3).deleted_count, 1);
-    ck_assert(!apply(&rig, old.commands)); /* it does not list the third user */
-    ck_assert(apply(&rig, plan(&rig).commands));
+    fill_and_delete(&rig, USERS);
+    struct msg_forgets old_plan = plan(&rig);
+
+    ck_assert_uint_eq(send_as(&rig, LATECOMER).seq, LATECOMER);
+    ck_assert(!forget_by(&rig, old_plan.commands));
+
+    /* The channel is empty again, but the old plan does not list the latecomer. */
+    ck_assert_uint_eq(rig_delete(&rig, name, LATECOMER, LATECOMER).deleted_count, 1);
+    ck_assert(!forget_by(&rig, old_plan.commands));
+
+    ck_assert(plan_and_forget(&rig));
     ck_assert(!has_name(&rig));
     rig_close(&rig);
 }
 END_TEST
 
+/* A replica that has applied this index can get a delta. One that has not needs a full copy. */
+static void assert_deltas_begin_at(struct rig *rig, uint64_t index)
+{
+    struct msg_install_sender *sender;
+    ck_assert_ok(msg_install_sender_open(rig->msg, slot(), &sender, why));
+    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, index - 1, NULL), ERR_CONFLICT);
+    ck_assert_ok(msg_install_sender_start(sender, MSG_INSTALL_DELTA, index, why));
+    msg_install_sender_close(sender);
+}
+
 START_TEST(no_delta_reaches_back_before_a_forget)
 {
     struct rig rig = {0};
-    uint32_t slot = rig_slot(channel_of(name));
-    fill_and_delete(&rig, 2);
-    ck_assert(apply(&rig, plan(&rig).commands));
-    struct msg_install_sender *sender;
-    ck_assert_ok(msg_install_sender_open(rig.msg, slot, &sender, why));
-    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, rig.index[slot] - 1, NULL), ERR_CONFLICT);
-    ck_assert_ok(msg_install_sender_start(sender, MSG_INSTALL_DELTA, rig.index[slot], why));
-    msg_install_sender_close(sender);
+    fill_and_delete(&rig, /* users */ 2);
+
+    ck_assert(plan_and_forget(&rig));
+
+    assert_deltas_begin_at(&rig, rig.index[slot()]);
     rig_close(&rig);
 }
 END_TEST
@@ -131,34 +175,45 @@ static uint64_t unsealed_seq(struct rig *rig)
 
 START_TEST(a_later_delete_seals_the_name_once)
 {
+    enum { LAST_SEQ = 2 };
     struct rig rig = {0};
-    uint32_t slot = rig_slot(channel_of(name));
-    fill_and_delete(&rig, 2);
-    ck_assert(apply(&rig, plan(&rig).commands));
-    ck_assert_uint_eq(unsealed_seq(&rig), 2);
+    fill_and_delete(&rig, LAST_SEQ);
+    ck_assert(plan_and_forget(&rig));
+    ck_assert_uint_eq(unsealed_seq(&rig), LAST_SEQ);
 
-    /* Both deletes are in one batch. A replica that misses the first needs a full copy. */
-    ck_assert_int_eq(rig_delete(&rig, name, 2, 2).err, ERR_END_BEYOND_LAST);
-    uint64_t sealed_index = rig.index[slot];
-    ck_assert_int_eq(rig_delete(&rig, name, 1, 2).err, ERR_END_BEYOND_LAST);
-    ck_assert(unsealed_seq(&rig) == 0 && !has_name(&rig));
-    (void)rig_check(&rig, slot);
+    /* Two deletes for the forgotten channel are in one batch. */
+    ck_assert_int_eq(rig_delete(&rig, name, LAST_SEQ, LAST_SEQ).err, ERR_END_BEYOND_LAST);
+    uint64_t first_index = rig.index[slot()];
+    ck_assert_int_eq(rig_delete(&rig, name, 1, LAST_SEQ).err, ERR_END_BEYOND_LAST);
 
-    struct msg_install_sender *sender;
-    ck_assert_ok(msg_install_sender_open(rig.msg, slot, &sender, why));
-    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, sealed_index - 1, NULL), ERR_CONFLICT);
-    ck_assert_ok(msg_install_sender_start(sender, MSG_INSTALL_DELTA, sealed_index, why));
-    msg_install_sender_close(sender);
+    /* The first has sealed the name, without storing it. The second has added nothing. */
+    ck_assert_uint_eq(unsealed_seq(&rig), 0);
+    ck_assert(!has_name(&rig));
+    (void)rig_check(&rig, slot());
+    assert_deltas_begin_at(&rig, first_index);
+    rig_close(&rig);
+}
+END_TEST
 
-    /* The next channel with this name is another one. An erasure seals it at once. */
-    for (uint32_t user = 3; user <= 4; user++) {
-        ck_assert_uint_eq(send_as(&rig, user).seq, user);
-        ck_assert_uint_eq(rig_delete(&rig, name, user, user).deleted_count, 1);
-        struct command_forget forget = *plan(&rig).commands;
-        forget.origin.erases = user == 4;
-        ck_assert(apply(&rig, &forget));
-        ck_assert_uint_eq(unsealed_seq(&rig), forget.origin.erases ? 0 : user);
-    }
+START_TEST(the_next_channel_of_a_sealed_name_needs_its_own_seal)
+{
+    enum { FIRST_SEQS = 2, SECOND_SEQ, THIRD_SEQ }; /* of three channels with the same name */
+    struct rig rig = {0};
+    fill_and_delete(&rig, FIRST_SEQS);
+    ck_assert(plan_and_forget(&rig));
+    (void)rig_delete(&rig, name, 1, FIRST_SEQS);
+    ck_assert_uint_eq(unsealed_seq(&rig), 0);
+
+    send_and_delete(&rig, SECOND_SEQ);
+    ck_assert(plan_and_forget(&rig));
+    ck_assert_uint_eq(unsealed_seq(&rig), SECOND_SEQ);
+
+    /* An erasure seals the name at once. */
+    send_and_delete(&rig, THIRD_SEQ);
+    struct command_forget erasure = plan(&rig).commands[0];
+    erasure.origin.erases = true;
+    ck_assert(forget_by(&rig, &erasure));
+    ck_assert_uint_eq(unsealed_seq(&rig), 0);
     rig_close(&rig);
 }
 END_TEST
@@ -169,126 +224,140 @@ START_TEST(one_plan_has_many_channels)
     enum { CHANNELS = 1200 };
     struct rig rig = {0};
     rig_open_memory(&rig);
-    for (uint32_t i = 0, count = 0; count < CHANNELS; i++) {
-        char other[16];
-        (void)snprintf(other, sizeof(other), "room-%u", i);
-        if (rig_slot(channel_of(other)) != rig_slot(channel_of(name)))
-            continue;
-        (void)rig_append(&rig, other, message_from("text", "ann", ""));
-        count += (uint32_t)rig_delete(&rig, other, 1, 1).deleted_count;
+    for (uint32_t i = 0, number = 0; i < CHANNELS; i++) {
+        const char *room = rig_next_channel(&rig, slot(), "room-", &number);
+        (void)rig_append(&rig, room, message_from("text", "ann", NULL));
+        (void)rig_delete(&rig, room, 1, 1);
     }
+
     struct msg_forgets all = plan(&rig);
-    ck_assert(all.count == CHANNELS && !all.more);
+
+    ck_assert_uint_eq(all.count, CHANNELS);
+    ck_assert(!all.more);
     rig_close(&rig);
 }
 END_TEST
 
+/* Returns the last seq that is stored for the forgotten name under this key; 0: there is no row. */
 static uint64_t last_seq_under(struct rig *rig, uint64_t name_key)
 {
     struct pseudonym space;
     struct channel pseudonym = pseudonym_of(channel_of(name), name_key, &space);
     struct forgotten ret;
-    ck_assert_int_eq(channel_check(pseudonym, NULL), ERR_BAD_CHANNEL);
-    ck_assert_int_eq(store_get_forgotten(rig->store, NULL, rig_slot(channel_of(name)), pseudonym, &ret), OK);
+    ck_assert_int_eq(channel_check(pseudonym, NULL), ERR_BAD_CHANNEL); /* no client can use it */
+    ck_assert_int_eq(store_get_forgotten(rig->store, NULL, slot(), pseudonym, &ret), OK);
     return ret.last_seq;
+}
+
+static void forget_with_key(struct rig *rig, uint64_t name_key)
+{
+    struct command_forget forget = plan(rig).commands[0];
+    forget.name_key = name_key;
+    ck_assert(forget_by(rig, &forget));
 }
 
 START_TEST(a_name_has_one_row_under_the_first_key_of_its_slot)
 {
+    enum { FIRST_KEY = 111, SECOND_KEY = 222 };
     struct rig rig = {0};
-    fill_and_delete(&rig, 1);
-    for (uint32_t seq = 1; seq <= 2; seq++) {
-        struct command_forget forget = plan(&rig).commands[0];
-        forget.name_key = seq;
-        ck_assert(apply(&rig, &forget));
-        ck_assert_uint_eq(last_seq_under(&rig, 1), seq);
-        ck_assert_uint_eq(last_seq_under(&rig, 2), 0);
-        ck_assert_uint_eq(send_as(&rig, seq + 1).seq, seq + 1);
-        (void)rig_delete(&rig, name, seq + 1, seq + 1);
-    }
+    fill_and_delete(&rig, /* users */ 1);
+
+    forget_with_key(&rig, FIRST_KEY);
+    ck_assert_uint_eq(last_seq_under(&rig, FIRST_KEY), 1);
+    ck_assert_uint_eq(last_seq_under(&rig, SECOND_KEY), 0);
+
+    /* The name is used and forgotten again, by a command with another key. */
+    send_and_delete(&rig, /* user */ 2);
+    forget_with_key(&rig, SECOND_KEY);
+    ck_assert_uint_eq(last_seq_under(&rig, FIRST_KEY), 2);
+    ck_assert_uint_eq(last_seq_under(&rig, SECOND_KEY), 0);
+
+    ck_assert_uint_eq(send_as(&rig, /* user */ 3).seq, 3);
     rig_close(&rig);
 }
 END_TEST
 
-/* Writes the next name of slot 0 that begins with prefix. *number counts the names that were tried. */
-static const char *next_name(const char *prefix, uint32_t *number, char ret[32])
-{
-    do
-        (void)snprintf(ret, 32, "%s-%u", prefix, (*number)++);
-    while (rig_slot(channel_of(ret)) != 0);
-    return ret;
-}
+enum { REFUSED = 0 };
 
-/* Imports one message, and returns its seq; 0: it is refused. */
+/* Imports one message, and returns its seq, or REFUSED. */
 static uint64_t import(struct rig *rig, const char *channel)
 {
     const struct message_body message = message_from("text", "", "");
-    const struct command_original original = {.timestamp_ms = 1, .import_position = {1, 1}};
+    const struct command_original original = {.timestamp_ms = 1, .import_position = {.time_ms = 1, .count = 1}};
     const struct command_part part = {
         .channel = channel_of(channel), .messages = &message, .messages_count = 1, .originals = &original};
     struct msg_append_result result = rig_append_part(rig, &part);
-    return result.err == OK ? result.seq : 0;
+    return result.err == OK ? result.seq : REFUSED;
 }
 
 /* With so many names, a hash of 16 bits would have about 60 collisions. */
 START_TEST(forgotten_names_change_nothing_for_other_names)
 {
-    enum { NAMES = 2000 };
+    enum { NAMES = 2000, SLOT = 0 };
     struct rig rig = {0};
-    char id[32];
     rig_open_rocks(&rig);
     for (uint32_t i = 0, number = 0; i < NAMES; i++) {
-        ck_assert_uint_eq(import(&rig, next_name("old", &number, id)), 1);
-        (void)rig_delete(&rig, id, 1, 1);
-        const struct command forget = {.kind = COMMAND_FORGET, .forget = {channel_of(id), .planned_at = rig.index[0]}};
-        msg_result_free(rig_apply(&rig, 0, &forget));
+        const char *old = rig_next_channel(&rig, SLOT, "old-", &number);
+        ck_assert_uint_eq(import(&rig, old), 1);
+        (void)rig_delete(&rig, old, 1, 1);
+        rig_run(&rig, SLOT,
+                (struct command){COMMAND_FORGET, .forget = {channel_of(old), .planned_at = rig.index[SLOT]}});
         rig_clear(&rig);
     }
     rig_flush(&rig);
     rig_reopen(&rig);
-    for (uint32_t i = 0, old = 0, new = 0; i < NAMES; i++) {
-        ck_assert_uint_eq(import(&rig, next_name("new", &new, id)), 1);
-        ck_assert_uint_eq(import(&rig, next_name("old", &old, id)), 0);
-        ck_assert_uint_eq(rig_append(&rig, id, message_of("text", NULL)).seq, 2);
+
+    /* Each new name begins at seq 1. Each old one refuses an import, and continues at seq 2. */
+    for (uint32_t i = 0, old_number = 0, new_number = 0; i < NAMES; i++) {
+        const char *old = rig_next_channel(&rig, SLOT, "old-", &old_number);
+        const char *new = rig_next_channel(&rig, SLOT, "new-", &new_number);
+        ck_assert_uint_eq(import(&rig, new), 1);
+        ck_assert_uint_eq(import(&rig, old), REFUSED);
+        ck_assert_uint_eq(rig_append(&rig, old, message_of("text", NULL)).seq, 2);
         rig_clear(&rig);
     }
-    (void)rig_check(&rig, 0);
+    (void)rig_check(&rig, SLOT);
     rig_close(&rig);
 }
 END_TEST
 
-static bool requests_purge(struct rig *rig, const struct command *command, enum store_slot_key kind)
+static bool requests_purge(struct rig *rig, struct command command, enum store_slot_key marker)
 {
-    struct row_purge_marker marker;
-    uint32_t slot = rig_slot(channel_of(name));
-    msg_result_free(rig_apply(rig, slot, command));
-    rig_flush(rig);
-    ck_assert_int_eq(store_get_purge_marker(rig->store, slot, kind, &marker), OK);
-    return marker.log_index == rig->index[slot];
+    rig_run(rig, slot(), command);
+    return rig_requested_purge(rig, slot(), marker);
 }
 
 START_TEST(a_late_command_does_not_leave_the_name_in_the_files)
 {
-    struct rig rig = {0};
-    struct channel channel = channel_of(name);
-    const struct command_delete delete_ = {.channel = channel, .ranges = &(struct range){1, 3}, .ranges_count = 1};
+    /* Each of these commands has the name of the channel. */
+    enum { LAST_SEQ = 2 };
+    const struct channel channel = channel_of(name);
+    const struct command_delete too_far = {
+        .channel = channel, .ranges = &(struct range){1, LAST_SEQ + 1}, .ranges_count = 1};
+    const struct command_ttl ttl = {.channel = channel, .expires_ms = 1000, .seq = 1};
     const struct command late[] = {
-        {.kind = COMMAND_DELETE, .delete_ = delete_},
-        {.kind = COMMAND_DELETE, .flags = COMMAND_CLAMP, .delete_ = delete_},
+        {.kind = COMMAND_DELETE, .delete_ = too_far},
+        {.kind = COMMAND_DELETE, .flags = COMMAND_CLAMP, .delete_ = too_far},
         {.kind = COMMAND_SET_RETENTION, .set_retention.channel = channel},
         {.kind = COMMAND_FORGET, .forget = {.channel = channel, .planned_at = 1}},
-        {.kind = COMMAND_DROP_TTLS, .drop_ttls = {&(struct command_ttl){channel, 1000, 1}, 1}},
+        {.kind = COMMAND_DROP_TTLS, .drop_ttls = {&ttl, 1}},
     };
-    fill_and_delete(&rig, 2);
+    struct rig rig = {0};
+    fill_and_delete(&rig, LAST_SEQ);
     rig_flush(&rig);
+
+    /* While the channel exists, none needs a purge, even if the head is not cached. */
     for (size_t i = 0; i < ARRAY_LEN(late); i++) {
-        rig_reopen(&rig); /* empties the cache of heads */
-        ck_assert(!requests_purge(&rig, &late[i], STORE_SLOT_REMAINS));
+        rig_reopen(&rig);
+        ck_assert_msg(!requests_purge(&rig, late[i], STORE_SLOT_REMAINS), "command %zu", i);
     }
-    ck_assert(apply(&rig, plan(&rig).commands));
-    for (size_t i = 0; i < ARRAY_LEN(late); i++)
-        ck_assert(requests_purge(&rig, &late[i],
-                                 late[i].kind == COMMAND_DROP_TTLS ? STORE_SLOT_REPLACED : STORE_SLOT_REMAINS));
+
+    /* Afterwards each does. DROP_TTLS also brings the name into the tables, in the key of a tombstone. */
+    ck_assert(plan_and_forget(&rig));
+    for (size_t i = 0; i < ARRAY_LEN(late); i++) {
+        enum store_slot_key marker = late[i].kind == COMMAND_DROP_TTLS ? STORE_SLOT_REPLACED : STORE_SLOT_REMAINS;
+        ck_assert_msg(requests_purge(&rig, late[i], marker), "command %zu", i);
+    }
     rig_close(&rig);
 }
 END_TEST
@@ -297,7 +366,8 @@ Suite *suite_forget(void)
 {
     return UNIT_SUITE("forget", 120, a_large_channel_is_forgotten_in_steps, a_send_after_the_plan_keeps_the_channel,
                       no_delta_reaches_back_before_a_forget, a_later_delete_seals_the_name_once,
-                      one_plan_has_many_channels, a_name_has_one_row_under_the_first_key_of_its_slot,
+                      the_next_channel_of_a_sealed_name_needs_its_own_seal, one_plan_has_many_channels,
+                      a_name_has_one_row_under_the_first_key_of_its_slot,
                       forgotten_names_change_nothing_for_other_names,
                       a_late_command_does_not_leave_the_name_in_the_files);
 }
