@@ -12,51 +12,92 @@
 Suite *suite_aged(void);
 
 enum { DELETED = 2000, LIVE = 20, STEPS_MAX = 150 };
-enum pattern { FRONT, END, MIDDLE_DOWN, SECOND, SECOND_THEN_REST, PATTERNS };
+
+/* The order in which DELETED messages are deleted, one by one. */
+enum pattern {
+    FRONT,            /* from the oldest upwards */
+    END,              /* from the newest downwards */
+    MIDDLE_DOWN,      /* downwards, with live messages on both sides */
+    SECOND,           /* every second one */
+    SECOND_THEN_REST, /* every second one, and then those in between */
+    PATTERNS
+};
 
 static struct rig rig;
 static struct store_snapshot *pin;
-static uint64_t steps;
+static uint64_t steps_before; /* the visited rows that no longer count */
+
+static uint32_t room_slot(void)
+{
+    return rig_slot(channel_of("room"));
+}
 
 static void begin(void)
 {
-    rig = (struct rig){.time_ms = 1000};
+    rig = (struct rig){0};
     rig_open_memory(&rig);
     pin = store_snapshot_new(rig.store);
 }
 
 static void finish(void)
 {
-    rig_check(&rig, rig_slot(channel_of("room")));
+    rig_check(&rig, room_slot());
     store_snapshot_free(rig.store, pin);
     rig_close(&rig);
 }
 
-static void assert_cheap(const char *what)
+/* From now on, the store keeps the removed rows that exist at this moment. */
+static void pin_current_rows(void)
 {
-    rig_flush(&rig);
-    uint64_t taken = memdisk_steps(rig.disk) - steps;
-    ck_assert_msg(taken <= STEPS_MAX, "%s has visited %llu rows", what, (unsigned long long)taken);
-    steps += taken;
-}
-
-/* Returns a seq that one of the last deletes has removed. */
-static uint64_t age(enum pattern pattern)
-{
-    uint64_t seq = 0;
-    rig_fill(&rig, "room", (pattern == SECOND ? 2 * DELETED : DELETED) + (pattern == MIDDLE_DOWN ? 2 * LIVE : LIVE));
     rig_flush(&rig);
     store_snapshot_free(rig.store, pin);
     pin = store_snapshot_new(rig.store);
-    for (uint64_t i = 1; i <= DELETED; i++) {
-        seq = pattern == FRONT                           ? i
-              : pattern == END || pattern == MIDDLE_DOWN ? LIVE + DELETED + 1 - i
-              : pattern == SECOND || i <= DELETED / 2    ? 2 * i
-                                                         : 2 * i - DELETED - 1;
+}
+
+static void start_counting(void)
+{
+    rig_flush(&rig);
+    steps_before = memdisk_steps(rig.disk);
+}
+
+static uint64_t visited_rows(void)
+{
+    rig_flush(&rig);
+    return memdisk_steps(rig.disk) - steps_before;
+}
+
+/* Checks the cost of all that was done since the last call, or since start_counting. */
+static void assert_cheap(const char *what)
+{
+    uint64_t visited = visited_rows();
+    ck_assert_msg(visited <= STEPS_MAX, "%s has visited %llu rows", what, (unsigned long long)visited);
+    start_counting();
+}
+
+/* Returns the seq of the n-th delete, from 1 to DELETED. */
+static uint64_t nth_deleted_seq(enum pattern pattern, uint64_t n)
+{
+    if (pattern == FRONT)
+        return n;
+    if (pattern == END || pattern == MIDDLE_DOWN)
+        return LIVE + DELETED + 1 - n;
+    if (pattern == SECOND || n <= DELETED / 2)
+        return 2 * n;
+    return 2 * n - DELETED - 1;
+}
+
+/* Fills the room, and deletes by the pattern. Returns the seq of the last delete. */
+static uint64_t age(enum pattern pattern)
+{
+    rig_fill(&rig, "room", (pattern == SECOND ? 2 * DELETED : DELETED) + (pattern == MIDDLE_DOWN ? 2 * LIVE : LIVE));
+    pin_current_rows();
+
+    uint64_t seq = 0;
+    for (uint64_t n = 1; n <= DELETED; n++) {
+        seq = nth_deleted_seq(pattern, n);
         rig_delete(&rig, "room", seq, seq);
     }
-    rig_flush(&rig);
-    steps = memdisk_steps(rig.disk);
+    start_counting();
     return seq;
 }
 
@@ -64,7 +105,8 @@ static void ask(const char *what, struct msg_query query, enum err expected)
 {
     struct msg_answer answer;
     ck_assert_int_eq(msg_ask(rig.msg, &query, &rig.arena, &answer, NULL), expected);
-    ck_assert(expected != ERR_SEQ_DELETED || answer.delete_index != 0);
+    if (expected == ERR_SEQ_DELETED)
+        ck_assert_uint_ne(answer.delete_index, 0);
     assert_cheap(what);
 }
 
@@ -81,31 +123,48 @@ static void ask_preview(const char *what, struct msg_delete_request request)
     ask(what, (struct msg_query){MSG_QUERY_PREVIEW, .preview = request}, OK);
 }
 
+/* Each kind of read must be cheap. */
 static void ask_everything(uint64_t deleted_seq)
 {
+    enum { HISTORY = 1 };
     struct channel room = channel_of("room");
     uint32_t slot = rig_slot(room);
     ask("the channel", (struct msg_query){MSG_QUERY_CHANNEL, .channel = room}, OK);
+
     ask_page("the oldest page", (struct msg_page_query){.from_seq = 0});
     ask_page("the newest page", (struct msg_page_query){.newest = true});
     ask_page("a page that its bytes end", (struct msg_page_query){.descending = true, .max_bytes = 300});
     ask_page("a page from a deleted seq", (struct msg_page_query){.from_seq = DELETED});
     ask_page("a page since a time", (struct msg_page_query){.since_ms = 1});
     ask_page("a page until a time", (struct msg_page_query){.until_ms = INT64_MAX, .newest = true});
+
     ask("the last deleted message", (struct msg_query){MSG_QUERY_MESSAGE, room, .number = deleted_seq},
         ERR_SEQ_DELETED);
     ask("a deleted message", (struct msg_query){MSG_QUERY_MESSAGE, room, .number = DELETED}, ERR_SEQ_DELETED);
     ask("seqs", (struct msg_query){MSG_QUERY_SEQS, room, .seqs = (uint64_t[]){1, DELETED}, .seqs_count = 2}, OK);
+
     ask_preview("a delete of all", (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 0});
     ask_preview("a delete that keeps some", (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 5});
     ask_preview("a delete by time", (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = INT64_MAX});
+
     struct msg_reader reader = {.channel = room, .read_seq = 1};
-    struct msg_changes_query changes = {slot, 1, &reader, 1, .limit = 10, .newest = true};
+    struct msg_changes_query changes = {slot, HISTORY, &reader, .readers_count = 1, .limit = 10, .newest = true};
     ask("a first sync", (struct msg_query){MSG_QUERY_CHANGES, .changes = changes}, OK);
-    reader = (struct msg_reader){room, {1, .index = rig.index[slot]}, .is_by_index = true};
+    reader = (struct msg_reader){room, {HISTORY, .index = rig.index[slot]}, .is_by_index = true};
     ask("a scan of a feed", (struct msg_query){MSG_QUERY_CHANGES, .changes = changes}, OK);
+
     struct msg_selection_query user = {.slot = slot, .wants = MSG_SELECTED_MESSAGES, .limit = 10};
     ask("the messages of a selection", (struct msg_query){MSG_QUERY_SELECTED, .selected = user}, OK);
+}
+
+/* Empties the cache first, so that the send must read the head. Returns the seq. */
+static uint64_t send_cheaply(void)
+{
+    msg_free(rig.msg);
+    rig.msg = msg_new(&(struct msg_options){.store = rig.store, .slot_count = RIG_SLOTS});
+    uint64_t seq = rig_append(&rig, "room", message_of("new", NULL)).seq;
+    assert_cheap("a send");
+    return seq;
 }
 
 START_TEST(no_read_or_write_passes_the_deleted_rows)
@@ -114,16 +173,18 @@ START_TEST(no_read_or_write_passes_the_deleted_rows)
         begin();
         uint64_t deleted_seq = age(pattern);
         ask_everything(deleted_seq);
-        for (int i = 0; i < 3; i++) {
-            msg_free(rig.msg); /* so the head is read again */
-            rig.msg = msg_new(&(struct msg_options){.store = rig.store, .slot_count = RIG_SLOTS});
-            uint64_t seq = rig_append(&rig, "room", message_of("new", NULL)).seq;
-            assert_cheap("a send");
-            if (i == 1)
-                rig_delete(&rig, "room", seq, seq);
-            assert_cheap("a delete");
-            ask_everything(deleted_seq);
-        }
+
+        send_cheaply();
+        ask_everything(deleted_seq);
+
+        /* The channel now ends with a short deleted range. */
+        uint64_t seq = send_cheaply();
+        rig_delete(&rig, "room", seq, seq);
+        assert_cheap("a delete");
+        ask_everything(deleted_seq);
+
+        send_cheaply();
+        ask_everything(deleted_seq);
         finish();
     }
 }
@@ -131,25 +192,33 @@ END_TEST
 
 START_TEST(a_deleted_seq_leads_to_the_first_record_that_has_it)
 {
-    static const struct range ranges[] = {{37, 37}, {10, 100}, {1, 80}, {64, 127}, {1, 200}, {1, 200}};
-    uint64_t first[201] = {0};
+    /* The deletes overlap, and the last one only repeats. */
+    enum { MESSAGES = 200 };
+    static const struct range ranges[] = {{37, 37}, {10, 100}, {1, 80}, {64, 127}, {1, MESSAGES}, {1, MESSAGES}};
+    uint64_t first_delete[MESSAGES + 1] = {0};
     begin();
-    rig_fill(&rig, "room", 200);
+    rig_fill(&rig, "room", MESSAGES);
     for (size_t i = 0; i < ARRAY_LEN(ranges); i++) {
         rig_delete(&rig, "room", ranges[i].start, ranges[i].end);
         for (uint64_t seq = ranges[i].start; seq <= ranges[i].end; seq++)
-            first[seq] = first[seq] != 0 ? first[seq] : rig.index[rig_slot(channel_of("room"))];
+            if (first_delete[seq] == 0)
+                first_delete[seq] = rig.index[room_slot()];
     }
     rig_flush(&rig);
-    for (uint64_t seq = 1; seq <= 200; seq++) {
+
+    for (uint64_t seq = 1; seq <= MESSAGES; seq++) {
         uint64_t index = 0;
         enum err err = msg_get_message(rig.msg, channel_of("room"), seq, &rig.arena, NULL, &index, NULL, NULL);
-        ck_assert(err == ERR_SEQ_DELETED && index == first[seq]);
+        ck_assert_int_eq(err, ERR_SEQ_DELETED);
+        ck_assert_uint_eq(index, first_delete[seq]);
     }
     finish();
 }
 END_TEST
 
+enum { ROWS_PER_MESSAGE = 2 };
+
+/* Each message leaves two rows for FORGET to change: a delete record and a dedup row. */
 static void send_and_delete(uint64_t first, uint64_t last)
 {
     for (uint64_t seq = first; seq <= last; seq++) {
@@ -174,29 +243,34 @@ static bool forget_some(void)
 
 START_TEST(forget_continues_where_it_has_stopped)
 {
-    enum { COUNT = 6000 };
+    enum { COUNT = 3 * WORK_FORGET_STEPS };
     begin();
     send_and_delete(1, COUNT);
-    store_snapshot_free(rig.store, pin);
-    pin = store_snapshot_new(rig.store);
-    steps = memdisk_steps(rig.disk);
+    pin_current_rows();
+    start_counting();
+
     while (!forget_some())
         continue;
-    ck_assert_uint_le(memdisk_steps(rig.disk) - steps, 2 * COUNT + STEPS_MAX); /* each record and each dedup row once */
+
+    ck_assert_uint_le(visited_rows(), ROWS_PER_MESSAGE * COUNT + STEPS_MAX);
     finish();
 }
 END_TEST
 
 START_TEST(forget_begins_again_after_a_delete)
 {
-    enum { COUNT = 1300 };
+    /* The first command does all records, and stops among the dedup rows. */
+    enum { COUNT = WORK_FORGET_STEPS / ROWS_PER_MESSAGE + 300, LATER = 50 };
     begin();
     send_and_delete(1, COUNT);
-    ck_assert(!forget_some()); /* it stops among the dedup rows */
-    send_and_delete(COUNT + 1, COUNT + 50);
+    ck_assert(!forget_some());
+
+    /* Some of the new dedup rows come before the place where it has stopped. */
+    send_and_delete(COUNT + 1, COUNT + LATER);
     while (!forget_some())
         continue;
-    struct store_iter *iter = store_iter_dedup(rig.store, NULL, rig_slot(channel_of("room")));
+
+    struct store_iter *iter = store_iter_dedup(rig.store, NULL, room_slot());
     while (store_iter_next(iter))
         ck_assert(channel_is_equal(store_iter_channel(iter), CHANNEL_FORGOTTEN));
     ck_assert_int_eq(store_iter_done(iter), OK);
@@ -206,26 +280,24 @@ END_TEST
 
 START_TEST(a_scan_reads_ttls_only_where_there_are_some)
 {
-    enum { CHANNELS = 1000, EVERY = 100 };
-    uint32_t slot = rig_slot(channel_of("room")), channels = 0, with_ttl = 0;
-    char name[16];
+    /* Two of every hundred channels have a message with a ttl. */
+    enum { CHANNELS = 500, EVERY = 100, WITH_TTL = 2, TTL_S = 60 };
     begin();
-    for (uint32_t i = 0; i < CHANNELS; i++) {
-        snprintf(name, sizeof(name), "c%u", i);
-        if (rig_slot(channel_of(name)) != slot)
-            continue;
+    for (uint32_t i = 0, number = 0; i < CHANNELS; i++) {
         struct message_body message = message_from("hi", "ann", NULL);
-        message.expire_s = channels++ % EVERY < 2 ? 60 : 0;
-        with_ttl += message.expire_s != 0;
-        ck_assert_int_eq(rig_append(&rig, name, message).err, OK);
+        message.expire_s = i % EVERY < WITH_TTL ? TTL_S : 0;
+        ck_assert_int_eq(rig_append(&rig, rig_next_channel(&rig, room_slot(), "c", &number), message).err, OK);
     }
-    rig_flush(&rig);
-    steps = memdisk_steps(rig.disk) + channels; /* their own rows */
+    start_counting();
+
     struct msg_expired found;
-    const struct msg_expired_query query = {.slot = slot, .now_ms = rig.time_ms, .scans = true};
+    const struct msg_expired_query query = {.slot = room_slot(), .now_ms = rig.time_ms, .scans = true};
     ck_assert_ok(msg_find_expired(rig.msg, &query, &rig.arena, &found, why));
-    ck_assert_uint_eq(found.count, with_ttl);
-    assert_cheap("the scan");
+
+    /* The scan visits the row of each channel, and little else. */
+    ck_assert_uint_eq(found.count, CHANNELS / EVERY * WITH_TTL);
+    ck_assert_uint_ge(visited_rows(), CHANNELS);
+    ck_assert_uint_le(visited_rows(), CHANNELS + STEPS_MAX);
     finish();
 }
 END_TEST
@@ -235,13 +307,15 @@ static void run_cheaply(const char *what, uint32_t slot, struct command command)
 {
     struct blob *encoded = command_encode(&command);
     ck_assert_ok(msg_check_needed_rows(rig.msg, slot, blob_bytes(encoded), why));
-    ck_assert_ok(
-        msg_read_missing(rig.msg, slot, blob_bytes(encoded), &(struct msg_missing){.is_slot_open = true}, 0, 1, why));
+    const struct msg_missing all_rows = {.is_slot_open = true};
+    ck_assert_ok(msg_read_missing(rig.msg, slot, blob_bytes(encoded), &all_rows, /* share */ 0, /* shares */ 1, why));
     blob_unref(encoded);
-    msg_result_free(rig_apply(&rig, slot, &command));
+
+    rig_run(&rig, slot, command);
     assert_cheap(what);
 }
 
+/* The job has the name of its user, and blocks that user. */
 static void step_job(uint32_t slot, enum delete_job_step step, struct bytes user)
 {
     struct command command = {.kind = COMMAND_DELETE_JOB};
@@ -252,101 +326,120 @@ static void step_job(uint32_t slot, enum delete_job_step step, struct bytes user
     run_cheaply("a step of a job", slot, command);
 }
 
+static struct command raising_floor_to(uint64_t floor, uint64_t keeps_from)
+{
+    return (struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor = {floor, keeps_from}};
+}
+
+enum { KEEPS_NO_REQUEST = 0, KEEPS_ALL_REQUESTS = 1 }; /* for keeps_from */
+
 START_TEST(a_job_reads_no_other_job)
 {
+    /* Ended jobs stay, because they block their users. They are too many to read them all unnoticed. */
     enum { BLOCKED = 2 * STEPS_MAX };
-    uint32_t slot = rig_slot(channel_of("room"));
+    uint32_t slot = room_slot();
     char name[16];
     struct bytes user;
     begin();
-    steps = memdisk_steps(rig.disk);
+    start_counting();
     for (uint32_t i = 0; i < BLOCKED; i++) {
         snprintf(name, sizeof(name), "u%u", i);
         user = bytes_of_string(name);
         step_job(slot, DELETE_JOB_BEGIN, user);
         step_job(slot, DELETE_JOB_END, user);
     }
+
     ask("a job", (struct msg_query){MSG_QUERY_DELETE_JOBS, .jobs = {slot, MSG_JOBS_WITH_IDS, &user, .ids_count = 1}},
         OK);
+
     struct msg_selected found;
     const struct msg_selection_query query = {.slot = slot, .selection.from_uid = user};
     ck_assert_ok(msg_get_selected(rig.msg, &query, &rig.arena, &found, why));
     ck_assert(found.is_blocked);
     assert_cheap("a user");
+
     /* The floor passes each job once, and the tombstones in the index of running jobs until the next purge. */
     store_snapshot_free(rig.store, pin);
-    msg_result_free(
-        rig_apply(&rig, slot, &(struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[slot]}));
+    rig_run(&rig, slot, raising_floor_to(rig.index[slot], KEEPS_NO_REQUEST));
     rig_flush(&rig);
     ck_assert_ok(store_flush(rig.store, why));
     pin = store_snapshot_new(rig.store);
-    steps = memdisk_steps(rig.disk);
+    start_counting();
+
+    /* After that, it visits only the job that has changed, and removes it. */
     step_job(slot, DELETE_JOB_UNBLOCK, user);
-    run_cheaply("the floor", slot, (struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[slot]});
+    run_cheaply("the floor", slot, raising_floor_to(rig.index[slot], KEEPS_NO_REQUEST));
     ck_assert_uint_eq(all_jobs(rig.msg, slot, &rig.arena).count, BLOCKED - 1);
     finish();
 }
 END_TEST
 
-/* The records of expiries go first. With a requested delete before them, its record goes too. */
+/* Deletes DELETED + LIVE messages one by one: the first `requested` as a client does, and the others as expiries. Then
+ * the floor removes all but LIVE records. Returns the floor. */
+static uint64_t age_delete_log(uint64_t requested, uint64_t keeps_from)
+{
+    rig_fill(&rig, "room", DELETED + LIVE);
+    uint64_t floor = rig.index[room_slot()] + DELETED;
+    for (uint64_t seq = 1; seq <= DELETED + LIVE; seq++) {
+        struct command_delete one = {
+            .channel = channel_of("room"), .ranges = &(struct range){seq, seq}, .ranges_count = 1};
+        if (seq > requested)
+            one.origin.operator_name = bytes_of_string(DELETE_OPERATOR_RETENTION);
+        rig_run(&rig, room_slot(), (struct command){.kind = COMMAND_DELETE, .delete_ = one});
+    }
+    pin_current_rows();
+
+    rig_run(&rig, room_slot(), raising_floor_to(floor, keeps_from));
+    start_counting();
+    return floor;
+}
+
+static void assert_delete_log_is_cheap(uint64_t floor)
+{
+    const struct channel room = channel_of("room");
+    const struct channel *channels[] = {/* the whole slot */ NULL, &room};
+    for (size_t i = 0; i < ARRAY_LEN(channels); i++) {
+        struct msg_deletes page;
+        struct msg_deletes_query query = {.slot = room_slot(), .channel = channels[i]};
+        ck_assert_ok(msg_list_deletes(rig.msg, &query, &rig.arena, &page, why));
+        ck_assert_uint_eq(page.count, LIVE);
+        assert_cheap("the first page");
+    }
+
+    struct msg_deletes_sum sum;
+    ck_assert_ok(msg_sum_deletes(rig.msg, room_slot(), 0, UINT64_MAX, UINT64_MAX, &sum, why));
+    ck_assert_uint_eq(sum.count, LIVE);
+    assert_cheap("the sum");
+
+    struct msg_unproven unproven;
+    ck_assert_int_eq(msg_find_unproven(rig.msg, room_slot(), &unproven), OK);
+    ck_assert_uint_eq(unproven.unapplied, floor + 1);
+    ck_assert_uint_eq(unproven.unpurged, 1); /* the removed records have no proof */
+    assert_cheap("the search for unproven deletes");
+}
+
 START_TEST(no_read_of_the_delete_log_passes_the_removed_records)
 {
-    for (uint64_t requested = 0; requested <= 1; requested++) {
-        begin();
-        struct channel room = channel_of("room");
-        uint32_t slot = rig_slot(room);
-        rig_fill(&rig, "room", DELETED + LIVE);
-        uint64_t floor = rig.index[slot] + DELETED;
-        for (uint64_t seq = 1; seq <= DELETED + LIVE; seq++) {
-            struct command expiry = {
-                .kind = COMMAND_DELETE,
-                .delete_ = {.channel = room, .ranges = &(struct range){seq, seq}, .ranges_count = 1}};
-            if (seq > requested)
-                expiry.delete_.origin.operator_name = bytes_of_string(DELETE_OPERATOR_RETENTION);
-            msg_result_free(rig_apply(&rig, slot, &expiry));
-        }
-        rig_flush(&rig);
-        store_snapshot_free(rig.store, pin);
-        pin = store_snapshot_new(rig.store);
+    /* There are only expiries, and the floor of requested deletes stays at 0. */
+    begin();
+    assert_delete_log_is_cheap(age_delete_log(/* requested */ 0, KEEPS_ALL_REQUESTS));
+    finish();
 
-        /* The floor of requested deletes stays at 0 in the first round. */
-        struct command raise = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {floor, .keeps_from = requested ? 0 : 1}};
-        msg_result_free(rig_apply(&rig, slot, &raise));
-        rig_flush(&rig);
-        steps = memdisk_steps(rig.disk);
-
-        const struct channel *channels[] = {NULL, &room};
-        for (size_t i = 0; i < ARRAY_LEN(channels); i++) {
-            struct msg_deletes page;
-            struct msg_deletes_query query = {.slot = slot, .channel = channels[i]};
-            ck_assert_ok(msg_list_deletes(rig.msg, &query, &rig.arena, &page, why));
-            ck_assert_uint_eq(page.count, LIVE);
-            assert_cheap("the first page");
-        }
-
-        struct msg_deletes_sum sum;
-        ck_assert_ok(msg_sum_deletes(rig.msg, slot, 0, UINT64_MAX, UINT64_MAX, &sum, why));
-        ck_assert_uint_eq(sum.count, LIVE);
-        assert_cheap("the sum");
-
-        struct msg_unproven unproven;
-        ck_assert_int_eq(msg_find_unproven(rig.msg, slot, &unproven), OK);
-        ck_assert_uint_eq(unproven.unapplied, floor + 1);
-        ck_assert_uint_eq(unproven.unpurged, 1); /* the removed records have no proof */
-        assert_cheap("the search for unproven deletes");
-        finish();
-    }
+    /* A requested delete comes before the expiries, and its record goes too. */
+    begin();
+    assert_delete_log_is_cheap(age_delete_log(/* requested */ 1, KEEPS_NO_REQUEST));
+    finish();
 }
 END_TEST
 
 START_TEST(a_requested_delete_below_the_floor_is_still_read)
 {
     begin();
-    uint32_t slot = rig_slot(channel_of("room"));
+    uint32_t slot = room_slot();
     rig_fill(&rig, "room", LIVE);
     rig_delete(&rig, "room", 1, 1);
-    struct command raise = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {rig.index[slot], .keeps_from = 1}};
-    msg_result_free(rig_apply(&rig, slot, &raise));
+
+    rig_run(&rig, slot, raising_floor_to(rig.index[slot], KEEPS_ALL_REQUESTS));
     rig_flush(&rig);
 
     struct msg_deletes page;
