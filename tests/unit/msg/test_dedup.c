@@ -11,223 +11,377 @@
 
 Suite *suite_dedup(void);
 
+enum { WINDOW_MS = 1000, ENDLESS_WINDOW_MS = 1000 * WINDOW_MS };
+
+static uint32_t room_slot(void)
+{
+    return rig_slot(channel_of("room"));
+}
+
+static void check_and_close(struct rig *rig)
+{
+    rig_check(rig, room_slot());
+    rig_close(rig);
+}
+
+/* The number "n1" belongs to the message "hi", which had the result `first`. */
+static void assert_number_is_known(struct rig *rig, struct msg_append_result first)
+{
+    struct msg_append_result retry = rig_append(rig, "room", message_of("hi", "n1"));
+    ck_assert(retry.duplicate);
+    ck_assert(!retry.deleted);
+    ck_assert_uint_eq(retry.seq, first.seq);
+    ck_assert_uint_eq(retry.message_id, first.message_id);
+    ck_assert_uint_eq(retry.timestamp_ms, first.timestamp_ms);
+    ck_assert_uint_eq(retry.log_index, first.log_index);
+
+    ck_assert_int_eq(rig_append(rig, "room", message_of("another text", "n1")).err, ERR_CLIENT_MSG_NO_REUSED);
+}
+
 START_TEST(a_retry_gives_the_first_result)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
-    rig.time_ms = 1000;
     struct msg_append_result first = rig_append(&rig, "room", message_of("hi", "n1"));
-    rig.time_ms = 2000;
-    for (int round = 0; round < 3; round++) {
-        struct msg_append_result again = rig_append(&rig, "room", message_of("hi", "n1"));
-        ck_assert(again.duplicate);
-        ck_assert(!again.deleted);
-        ck_assert_uint_eq(again.seq, first.seq);
-        ck_assert_uint_eq(again.message_id, first.message_id);
-        ck_assert_uint_eq(again.timestamp_ms, 1000);
-        ck_assert_uint_eq(again.log_index, first.log_index);
-        ck_assert_int_eq(rig_append(&rig, "room", message_of("ho", "n1")).err, ERR_CLIENT_MSG_NO_REUSED);
-        if (round == 0)
-            rig_flush(&rig);
-        else
-            rig_reopen(&rig);
-    }
-    /* The same number of another sender or in another channel is a different message. */
-    ck_assert(!rig_append(&rig, "room", message_from("hi", "u2", "n1")).duplicate);
-    ck_assert(!rig_append(&rig, "hall", message_of("hi", "n1")).duplicate);
-    rig_check(&rig, rig_slot(channel_of("room")));
-    rig_close(&rig);
+    ck_assert_uint_eq(first.timestamp_ms, rig.time_ms);
+    rig.time_ms += 1000;
+
+    /* The message is in the open batch. */
+    assert_number_is_known(&rig, first);
+
+    rig_flush(&rig);
+    assert_number_is_known(&rig, first);
+
+    rig_reopen(&rig);
+    assert_number_is_known(&rig, first);
+    check_and_close(&rig);
+}
+END_TEST
+
+START_TEST(a_number_belongs_to_one_sender_in_one_channel)
+{
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    rig_append(&rig, "room", message_from("hi", "ann", "n1"));
+    rig_flush(&rig);
+    rig_reopen(&rig);
+
+    ck_assert(!rig_append(&rig, "room", message_from("hi", "bob", "n1")).duplicate);
+    ck_assert(!rig_append(&rig, "hall", message_from("hi", "ann", "n1")).duplicate);
+
+    check_and_close(&rig);
+}
+END_TEST
+
+/* Otherwise a client that repeats many sends would cost one write for each. */
+START_TEST(a_retry_does_not_write_the_open_batch)
+{
+    /* The first message is in the store, and a second one in the open batch. */
+    struct rig rig = {0};
+    struct store_stats before, after;
+    rig_open_memory(&rig);
+    rig_append(&rig, "room", message_of("hi", "n1"));
+    rig_flush(&rig);
+    rig_append(&rig, "room", message_of("ho", "n2"));
+    store_stats(rig.store, &before);
+
+    ck_assert(rig_append(&rig, "room", message_of("hi", "n1")).duplicate);
+
+    store_stats(rig.store, &after);
+    ck_assert_uint_eq(after.writes, before.writes);
+    check_and_close(&rig);
 }
 END_TEST
 
 START_TEST(twins_in_one_batch)
 {
+    enum { FIRST, TWIN, OTHER_TEXT, OTHER_NUMBER, MESSAGES };
     struct rig rig = {0};
     rig_open_memory(&rig);
-    struct message_body messages[] = {message_of("a", "n"), message_of("a", "n"), message_of("b", "n"),
-                                      message_of("c", "m")};
-    struct msg_result *result = rig_append_batch(&rig, "room", messages, 4, 0);
-    ck_assert_uint_eq(result->appends[0].seq, 1);
-    ck_assert(!result->appends[0].duplicate);
-    ck_assert_uint_eq(result->appends[1].seq, 1);
-    ck_assert(result->appends[1].duplicate);
-    ck_assert_int_eq(result->appends[2].err, ERR_CLIENT_MSG_NO_REUSED);
-    ck_assert_uint_eq(result->appends[3].seq, 2);
+    const struct message_body batch[] = {[FIRST] = message_of("a", "n"),
+                                         [TWIN] = message_of("a", "n"),
+                                         [OTHER_TEXT] = message_of("b", "n"),
+                                         [OTHER_NUMBER] = message_of("c", "m")};
+
+    struct msg_result *result = rig_append_batch(&rig, "room", batch, MESSAGES, /* flags */ 0);
+
+    ck_assert_uint_eq(result->appends[FIRST].seq, 1);
+    ck_assert(!result->appends[FIRST].duplicate);
+    ck_assert_uint_eq(result->appends[TWIN].seq, 1);
+    ck_assert(result->appends[TWIN].duplicate);
+    ck_assert_int_eq(result->appends[OTHER_TEXT].err, ERR_CLIENT_MSG_NO_REUSED);
+    ck_assert_uint_eq(result->appends[OTHER_NUMBER].seq, 2);
     msg_result_free(result);
-    rig_check(&rig, rig_slot(channel_of("room")));
-    rig_close(&rig);
+    check_and_close(&rig);
 }
 END_TEST
 
 /* Fails with LETHE_MUTANT=dedup_dies. */
 START_TEST(a_retry_never_revives_a_deleted_message)
 {
-    for (int flush = 0; flush < 2; flush++) {
-        struct rig rig = {.flush_each = flush == 1};
+    /* The retry finds the delete in the open batch, or in the store. */
+    for (int is_stored = false; is_stored <= true; is_stored++) {
+        struct rig rig = {.flush_each = is_stored};
         rig_open_memory(&rig);
-        rig_append(&rig, "room", message_of("hi", "n1"));
-        rig_append(&rig, "room", message_of("ho", "n2"));
+        rig_append(&rig, "room", message_of("gone", "n1"));
+        rig_append(&rig, "room", message_of("kept", "n2"));
         rig_delete(&rig, "room", 1, 1);
-        struct msg_append_result again = rig_append(&rig, "room", message_of("hi", "n1"));
-        ck_assert(again.duplicate);
-        ck_assert(again.deleted);
-        ck_assert_uint_eq(again.seq, 1);
-        again = rig_append(&rig, "room", message_of("a guess", "n1")); /* the answer does not tell what was deleted */
-        ck_assert(again.duplicate && again.deleted);
-        again = rig_append(&rig, "room", message_of("ho", "n2"));
-        ck_assert(again.duplicate);
-        ck_assert(!again.deleted);
-        struct msg_page page = rig_page(&rig, "room", 0, 0, 10, false);
+
+        struct msg_append_result retry = rig_append(&rig, "room", message_of("gone", "n1"));
+        ck_assert(retry.duplicate);
+        ck_assert(retry.deleted);
+        ck_assert_uint_eq(retry.seq, 1);
+
+        /* Another text gets the same answer, so nobody can find out what was deleted. */
+        struct msg_append_result guess = rig_append(&rig, "room", message_of("a guess", "n1"));
+        ck_assert(guess.duplicate);
+        ck_assert(guess.deleted);
+
+        struct msg_append_result neighbour = rig_append(&rig, "room", message_of("kept", "n2"));
+        ck_assert(neighbour.duplicate);
+        ck_assert(!neighbour.deleted);
+
+        struct msg_page page = rig_page(&rig, "room", 0, 0, MSG_PAGE_MAX_MESSAGES, /* descending */ false);
         ck_assert_uint_eq(page.last_seq, 2);
         ck_assert_uint_eq(page.messages_count, 1);
-        rig_check(&rig, rig_slot(channel_of("room")));
-        rig_close(&rig);
+        check_and_close(&rig);
     }
 }
 END_TEST
 
+static struct msg_slot_state checked_state(struct rig *rig)
+{
+    struct msg_slot_state state;
+    rig_check(rig, room_slot());
+    ck_assert_ok(msg_get_slot_state(rig->msg, room_slot(), &state, why));
+    return state;
+}
+
 START_TEST(generations_expire_as_a_whole)
 {
+    /* The first generation has "old", and the second has "young". */
     struct rig rig = {0};
     rig_open_memory(&rig);
-    uint32_t slot = rig_slot(channel_of("room"));
-    uint64_t window = 1000;
-    rig.time_ms = 1000;
-    rig_append(&rig, "room", message_of("a", "n1")); /* before the first command */
-    rig.time_ms = 1500;
-    rig_generation(&rig, slot, window);
-    rig_append(&rig, "room", message_of("b", "n2"));
-    rig.time_ms = 2499;
-    rig_generation(&rig, slot, window); /* the generation of n1 ended at 1500, which is within
-                                         * the window */
-    ck_assert(rig_append(&rig, "room", message_of("a", "n1")).duplicate);
-    struct msg_slot_state state;
-    rig_check(&rig, slot);
-    ck_assert_ok(msg_get_slot_state(rig.msg, slot, &state, why));
+    rig_append(&rig, "room", message_of("a", "old"));
+    rig.time_ms += WINDOW_MS / 2;
+    const uint64_t first_ended_ms = rig.time_ms;
+    rig_generation(&rig, room_slot(), WINDOW_MS);
+    rig_append(&rig, "room", message_of("b", "young"));
+
+    /* The window counts from the end of a generation. */
+    rig.time_ms = first_ended_ms + WINDOW_MS - 1;
+    rig_generation(&rig, room_slot(), WINDOW_MS);
+    ck_assert(rig_append(&rig, "room", message_of("a", "old")).duplicate);
+    struct msg_slot_state state = checked_state(&rig);
     ck_assert_uint_eq(state.dedup_generations, 3);
     ck_assert_uint_eq(state.dedup_rows, 2);
-    ck_assert_uint_eq(state.dedup_started_ms, 2499);
-    rig.time_ms = 2500;
-    struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {window}};
-    struct msg_result *result = rig_apply(&rig, slot, &command);
+    ck_assert_uint_eq(state.dedup_started_ms, rig.time_ms);
+
+    rig.time_ms = first_ended_ms + WINDOW_MS;
+    const struct command next = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation.window_ms = WINDOW_MS};
+    struct msg_result *result = rig_apply(&rig, room_slot(), &next);
     ck_assert_uint_eq(result->removed, 1);
     msg_result_free(result);
-    rig_check(&rig, slot);
+    rig_check(&rig, room_slot());
+
+    /* Only the old number is free again, also after a restart. */
     rig_reopen(&rig);
-    ck_assert(rig_append(&rig, "room", message_of("b", "n2")).duplicate);
-    struct msg_append_result again = rig_append(&rig, "room", message_of("a", "n1"));
-    ck_assert(!again.duplicate); /* its window has ended, so this is a new message */
+    ck_assert(rig_append(&rig, "room", message_of("b", "young")).duplicate);
+    struct msg_append_result again = rig_append(&rig, "room", message_of("a", "old"));
+    ck_assert(!again.duplicate);
     ck_assert_uint_eq(again.seq, 3);
-    rig_check(&rig, slot);
-    /* More generations than allowed: the newest one continues. */
-    for (int i = 0; i < 80; i++)
-        rig_generation(&rig, slot, 1000000);
+    check_and_close(&rig);
+}
+END_TEST
+
+START_TEST(the_newest_generation_continues_if_there_are_too_many)
+{
+    enum { TOO_MANY = MSG_GENERATIONS_MAX + 16 };
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    rig_append(&rig, "room", message_of("a", "n1"));
+
+    for (int i = 0; i < TOO_MANY; i++)
+        rig_generation(&rig, room_slot(), ENDLESS_WINDOW_MS);
+
     ck_assert(rig_append(&rig, "room", message_of("a", "n1")).duplicate);
-    rig_check(&rig, slot);
-    ck_assert_ok(msg_get_slot_state(rig.msg, slot, &state, why));
-    ck_assert_uint_eq(state.dedup_generations, 64);
+    ck_assert_uint_eq(checked_state(&rig).dedup_generations, MSG_GENERATIONS_MAX);
     rig_close(&rig);
 }
 END_TEST
+
+/* from_uid "": of any sender. */
+static struct msg_page find_number(struct rig *rig, const char *number, const char *from_uid)
+{
+    struct msg_page page;
+    const struct bytes name = bytes_of_string(number);
+    const struct msg_query query = {
+        .channel = channel_of("room"), .names = &name, .names_count = 1, .from_uid = bytes_of_string(from_uid)};
+    rig_flush(rig);
+    ck_assert_ok(msg_find_client_msg_no(rig->msg, &query, &rig->arena, &page, why));
+    return page;
+}
 
 START_TEST(found_by_client_msg_no)
 {
+    enum { ANNS_SEQ = 1, BOBS_SEQ, CAYS_SEQ };
     struct rig rig = {0};
     rig_open_memory(&rig);
-    rig_append(&rig, "room", message_from("a", "u1", "n"));
-    rig_append(&rig, "room", message_from("b", "u2", "n"));
-    rig_append(&rig, "room", message_from("c", "u3", "n"));
-    rig_append(&rig, "room", message_from("d", "u1", "m"));
-    rig_delete(&rig, "room", 3, 3);
-    rig_flush(&rig);
-    struct msg_page page;
-    struct bytes name = bytes_of_string("n");
-    struct msg_query query = {.channel = channel_of("room"), .names = &name, .names_count = 1};
-    query.from_uid = bytes_of_string("u2");
-    ck_assert_ok(msg_find_client_msg_no(rig.msg, &query, &rig.arena, &page, why));
-    ck_assert_uint_eq(page.messages_count, 1);
-    ck_assert_uint_eq(page.messages[0].seq, 2);
-    query.from_uid = BYTES_NONE;
-    ck_assert_ok(msg_find_client_msg_no(rig.msg, &query, &rig.arena, &page, why));
-    ck_assert_uint_eq(page.messages_count, 2);
-    ck_assert_uint_eq(page.messages[0].seq, 1);
-    ck_assert_uint_eq(page.messages[1].seq, 2);
-    query.from_uid = bytes_of_string("u3");
-    ck_assert_ok(msg_find_client_msg_no(rig.msg, &query, &rig.arena, &page, why));
-    ck_assert_uint_eq(page.messages_count, 0);
-    ck_assert_uint_eq(page.deleted_count, 1);
-    ck_assert_uint_eq(page.deleted[0].start, 3);
+    rig_append(&rig, "room", message_from("a", "ann", "n"));
+    rig_append(&rig, "room", message_from("b", "bob", "n"));
+    rig_append(&rig, "room", message_from("c", "cay", "n"));
+    rig_append(&rig, "room", message_from("d", "ann", "another"));
+    rig_delete(&rig, "room", CAYS_SEQ, CAYS_SEQ);
+
+    struct msg_page of_bob = find_number(&rig, "n", "bob");
+    ck_assert_uint_eq(of_bob.messages_count, 1);
+    ck_assert_uint_eq(of_bob.messages[0].seq, BOBS_SEQ);
+
+    struct msg_page of_anyone = find_number(&rig, "n", "");
+    ck_assert_uint_eq(of_anyone.messages_count, 2);
+    ck_assert_uint_eq(of_anyone.messages[0].seq, ANNS_SEQ);
+    ck_assert_uint_eq(of_anyone.messages[1].seq, BOBS_SEQ);
+
+    struct msg_page of_cay = find_number(&rig, "n", "cay");
+    ck_assert_uint_eq(of_cay.messages_count, 0);
+    ck_assert_uint_eq(of_cay.deleted_count, 1);
+    ck_assert_uint_eq(of_cay.deleted[0].start, CAYS_SEQ);
     rig_close(&rig);
 }
 END_TEST
 
-static void send_numbers(struct rig *rig, uint32_t from, uint32_t to, bool is_retry)
+/* ---- the ids in memory ------------------------------------------------------------------------ */
+
+enum number_is { NEW, KNOWN };
+
+/* Sends the numbers from `from` up to, but not including, `to`. */
+static void send_numbers(struct rig *rig, uint32_t from, uint32_t to, enum number_is expected)
 {
     char number[16];
     for (uint32_t i = from; i < to; i++) {
         snprintf(number, sizeof(number), "n%u", i);
-        ck_assert_msg(rig_append(rig, "room", message_of("hi", number)).duplicate == is_retry, "%s", number);
+        ck_assert_msg(rig_append(rig, "room", message_of("hi", number)).duplicate == (expected == KNOWN), "%s", number);
     }
     rig_flush(rig);
 }
 
-/* With the small cache, a set of ids cannot grow. Fails with LETHE_MUTANT=dedup_ids_in_part. */
+/* Fails with LETHE_MUTANT=dedup_ids_in_part. */
 START_TEST(retries_are_found_with_and_without_ids_in_memory)
 {
-    for (uint32_t channels = 0; channels <= 3; channels += 3) {
-        struct rig rig = {.cache_channels = channels};
-        uint32_t slot = rig_slot(channel_of("room"));
+    enum { USUAL_CACHE = 0, TINY_CACHE = 3 }; /* with the tiny one, a set of ids cannot grow */
+    enum { BEFORE_RESTART = 200, IN_FIRST_GENERATION = 300, ALL = 400 };
+    static const uint32_t caches[] = {USUAL_CACHE, TINY_CACHE};
+
+    for (size_t i = 0; i < ARRAY_LEN(caches); i++) {
+        struct rig rig = {.cache_channels = caches[i]};
         rig_open_memory(&rig);
-        send_numbers(&rig, 0, 200, false);
-        send_numbers(&rig, 0, 200, true);
+        send_numbers(&rig, 0, BEFORE_RESTART, NEW);
+        send_numbers(&rig, 0, BEFORE_RESTART, KNOWN);
+
+        /* A restart loses the ids of the first generation. Those of the second are complete. */
         rig_reopen(&rig);
-        send_numbers(&rig, 200, 300, false);
-        rig.time_ms += 1000;
-        rig_generation(&rig, slot, 1500);
-        send_numbers(&rig, 300, 400, false);
-        send_numbers(&rig, 0, 400, true);
-        rig.time_ms += 2000;
-        rig_generation(&rig, slot, 1500); /* drops the first one */
-        send_numbers(&rig, 0, 300, false);
-        send_numbers(&rig, 0, 400, true);
+        send_numbers(&rig, BEFORE_RESTART, IN_FIRST_GENERATION, NEW);
+        rig.time_ms += WINDOW_MS / 2;
+        rig_generation(&rig, room_slot(), WINDOW_MS);
+        send_numbers(&rig, IN_FIRST_GENERATION, ALL, NEW);
+        send_numbers(&rig, 0, ALL, KNOWN);
+
+        /* The first generation expires. */
+        rig.time_ms += 2 * WINDOW_MS;
+        rig_generation(&rig, room_slot(), WINDOW_MS);
+        send_numbers(&rig, 0, IN_FIRST_GENERATION, NEW);
+        send_numbers(&rig, 0, ALL, KNOWN);
+
         struct msg_cache_stats stats = msg_cache_stats(rig.msg);
         ck_assert_uint_le(stats.bytes, stats.limit_bytes);
-        rig_check(&rig, slot);
-        rig_close(&rig);
+        check_and_close(&rig);
     }
 }
 END_TEST
 
-/* How many of 1,000 ids that were never sent would be searched in the store. */
-static uint32_t count_searched(struct rig *rig, uint32_t slot, uint32_t generation)
+enum { UNKNOWN_IDS = 1000 };
+
+/* How many of UNKNOWN_IDS ids that were never sent would be searched in the store. */
+static uint32_t count_searched(struct rig *rig, uint32_t generation)
 {
     uint32_t count = 0;
-    for (uint64_t i = 0; i < 1000; i++)
-        count += !dedup_ids_lack(rig->msg, rig->msg->slots[slot], generation, (struct hash128){i, i});
+    for (uint64_t i = 0; i < UNKNOWN_IDS; i++)
+        count += !dedup_ids_lack(rig->msg, rig->msg->slots[room_slot()], generation, (struct hash128){i, i});
     return count;
 }
 
-/* The sets have room for one table of 384 ids. Fails with LETHE_MUTANT=dedup_ids_cut_off. */
+/* Fails with LETHE_MUTANT=dedup_ids_cut_off. */
 START_TEST(generations_share_too_little_memory)
 {
-    for (uint32_t first = 300; first <= 600; first += 300) { /* the first set is a table, or a filter */
-        struct rig rig = {.cache_channels = 26};
-        uint32_t slot = rig_slot(channel_of("room"));
+    enum { CACHE_FOR_ONE_TABLE = 26 }; /* all sets together have room for one table of 384 ids */
+    enum { FITS_A_TABLE = 300, NEEDS_A_FILTER = 600, GENERATIONS = 3 };
+    static const uint32_t first_sizes[] = {FITS_A_TABLE, NEEDS_A_FILTER};
+
+    for (size_t i = 0; i < ARRAY_LEN(first_sizes); i++) {
+        struct rig rig = {.cache_channels = CACHE_FOR_ONE_TABLE};
         rig_open_memory(&rig);
-        send_numbers(&rig, 0, first, false);
-        for (uint32_t i = 0; i < 2; i++) {
-            rig.time_ms += 1000;
-            rig_generation(&rig, slot, 100000);
-            send_numbers(&rig, first + 300 * i, first + 300 * (i + 1), false);
+        uint32_t sent = first_sizes[i];
+        send_numbers(&rig, 0, sent, NEW);
+
+        /* Each later generation needs memory that the earlier ones have. */
+        for (uint32_t generation = 1; generation < GENERATIONS; generation++) {
+            rig.time_ms += WINDOW_MS;
+            rig_generation(&rig, room_slot(), ENDLESS_WINDOW_MS);
+            send_numbers(&rig, sent, sent + FITS_A_TABLE, NEW);
+            sent += FITS_A_TABLE;
         }
-        send_numbers(&rig, 0, first + 600, true);
-        for (uint32_t generation = 0; generation < 3; generation++)
-            ck_assert_uint_lt(count_searched(&rig, slot, generation), 200); /* about 45 at most */
+
+        /* No id is lost, and each set still spares most searches: usually 19 of 20. */
+        send_numbers(&rig, 0, sent, KNOWN);
+        for (uint32_t generation = 0; generation < GENERATIONS; generation++)
+            ck_assert_uint_lt(count_searched(&rig, generation), UNKNOWN_IDS / 5);
         ck_assert_uint_le(rig.msg->ids_bytes, msg_cache_stats(rig.msg).limit_bytes / 4);
         rig_close(&rig);
     }
 }
 END_TEST
+
+START_TEST(a_table_of_ids_grows_only_when_it_is_three_quarters_full)
+{
+    enum { CELLS = 512, IDS = CELLS / 4 * 3, TABLE_BYTES = CELLS * sizeof(uint32_t) };
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+
+    send_numbers(&rig, 0, IDS, NEW);
+    ck_assert_uint_lt(rig.msg->ids_bytes, 2 * TABLE_BYTES);
+
+    send_numbers(&rig, IDS, IDS + 1, NEW);
+    ck_assert_uint_ge(rig.msg->ids_bytes, 2 * TABLE_BYTES);
+    rig_close(&rig);
+}
+END_TEST
+
+/* A second search could make the thread that applies all slots wait for the disk. */
+START_TEST(an_append_does_not_search_again_for_what_its_look_ahead_found_absent)
+{
+    /* After a restart no ids are in memory, so each new number must be searched in the store. */
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    send_numbers(&rig, 0, 1, NEW);
+    rig_reopen(&rig);
+    const struct message_body messages[] = {message_of("a", "first"), message_of("b", "second"),
+                                            message_of("c", "third")};
+    const struct command_part part = {
+        .channel = channel_of("room"), .messages = messages, .messages_count = ARRAY_LEN(messages)};
+    const struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
+
+    struct blob *encoded = command_encode(&command);
+    struct msg_missing missing = {0};
+    ck_assert_ok(msg_look_ahead(rig.msg, room_slot(), blob_bytes(encoded), &missing, why));
+    blob_unref(encoded);
+    rig_run(&rig, room_slot(), command);
+
+    ck_assert_uint_eq(msg_work_peak(rig.msg, COMMAND_APPEND).rows_read, 0);
+    check_and_close(&rig);
+}
+END_TEST
+
+/* ---- blocked users ---------------------------------------------------------------------------- */
 
 static void block(struct rig *rig, uint32_t slot, const char *user)
 {
@@ -243,20 +397,22 @@ START_TEST(a_leader_knows_each_blocked_user)
 {
     enum { USERS = 2000 };
     struct rig rig = {0};
-    struct channel room = channel_of("room");
     char user[16];
     rig_open_memory(&rig);
     for (int i = 0; i < USERS; i++) {
         snprintf(user, sizeof(user), "u%d", i);
-        block(&rig, rig_slot(room), user);
+        block(&rig, room_slot(), user);
     }
+
     for (int i = 0; i < USERS; i++) {
         snprintf(user, sizeof(user), "u%d", i);
         const struct message_body message = message_from("hi", user, NULL);
-        const struct command_part part = {.channel = room, .messages = &message, .messages_count = 1};
+        const struct command_part part = {.channel = channel_of("room"), .messages = &message, .messages_count = 1};
         ck_assert_int_eq(rig_append_part(&rig, &part).err, ERR_USER_BLOCKED);
+
+        /* The leader would not even have logged the text. */
         struct blob *encoded = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}});
-        struct blob *withheld = msg_withhold(rig.msg, rig_slot(room), blob_bytes(encoded));
+        struct blob *withheld = msg_withhold(rig.msg, room_slot(), blob_bytes(encoded));
         ck_assert_msg(withheld != NULL, "%s", user);
         blob_unref(withheld);
         blob_unref(encoded);
@@ -309,8 +465,12 @@ END_TEST
 
 Suite *suite_dedup(void)
 {
-    return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, twins_in_one_batch,
-                      a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole, found_by_client_msg_no,
+    return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, a_number_belongs_to_one_sender_in_one_channel,
+                      a_retry_does_not_write_the_open_batch, twins_in_one_batch,
+                      a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole,
+                      the_newest_generation_continues_if_there_are_too_many, found_by_client_msg_no,
                       retries_are_found_with_and_without_ids_in_memory, generations_share_too_little_memory,
+                      a_table_of_ids_grows_only_when_it_is_three_quarters_full,
+                      an_append_does_not_search_again_for_what_its_look_ahead_found_absent,
                       a_leader_knows_each_blocked_user, a_withheld_message_keeps_only_what_decides_its_result);
 }
