@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "msg/apply/senders.h"
 #include "msg/jobs.h"
 #include "store/jobs.h"
 #include "transfer.h"
@@ -11,6 +12,10 @@
 Suite *suite_work(void);
 
 enum { RANGES = 1000, MIB = 1 << 20 };
+enum { LARGE_MESSAGES_PER_ENTRY = WORK_PAYLOAD_BYTES / MIB }; /* of append_large; an entry reads no more */
+/* What an install may write in one batch: of delete records with their index, of tombstones, and for edits. */
+enum { RECORDS_BATCH_BYTES = 2 * WORK_FLOOR_BYTES, TOMBSTONES_BATCH_BYTES = 3 * MIB, EDITS_BATCH_BYTES = 3 * MIB / 2 };
+enum { JOB = 1, SECOND_JOB = 2 };
 
 static struct pair pair;
 static struct rig *const rig = &pair.leader;
@@ -20,7 +25,7 @@ static uint32_t slot;
 
 static void begin(void)
 {
-    pair_open(&pair, 1, /* rocks */ false);
+    pair_open(&pair, /* seed */ 1, /* rocks */ false);
     is_follower_up = false;
     memset(room, 'r', CHANNEL_ID_MAX_BYTES);
     slot = rig_slot(channel_of(room));
@@ -55,7 +60,7 @@ static struct channel next_channel(void)
     static uint32_t number;
     struct channel ret;
     do
-        ret = (struct channel){2, name_of(++number, CHANNEL_ID_MAX_BYTES)};
+        ret = channel_of(rig_text(rig, name_of(++number, CHANNEL_ID_MAX_BYTES)));
     while (rig_slot(ret) != slot);
     return ret;
 }
@@ -101,7 +106,7 @@ static void delete_in_wide_holes(void)
     ck_assert_uint_gt(delete_ranges(RANGES, width), 1);
 }
 
-/* Returns the number of commands. */
+/* Empties the delete log. Returns the number of commands. */
 static uint32_t raise_floor(void)
 {
     const struct command command = {COMMAND_RAISE_FLOOR, .raise_floor.floor = rig->index[slot]};
@@ -112,7 +117,8 @@ static uint32_t raise_floor(void)
     struct msg_slot_state state;
     rig_flush(rig);
     ck_assert_ok(msg_get_slot_state(rig->msg, slot, &state, why));
-    ck_assert(state.requested_floor == command.raise_floor.floor && state.delete_log_count == 0);
+    ck_assert_uint_eq(state.requested_floor, command.raise_floor.floor);
+    ck_assert_uint_eq(state.delete_log_count, 0);
     return commands;
 }
 
@@ -123,7 +129,9 @@ static uint64_t install(enum msg_install_kind kind)
     uint64_t most_bytes = 0;
     rig_flush(rig);
     rig_flush(&pair.follower);
-    transfer_begin(&transfer, &pair, slot, kind, kind == MSG_INSTALL_DELTA ? pair.follower.index[slot] : 0, 10000);
+
+    uint64_t base = kind == MSG_INSTALL_DELTA ? pair.follower.index[slot] : 0;
+    transfer_begin(&transfer, &pair, slot, kind, base, /* max_rows */ 10000);
     while (!transfer.done) {
         struct store_stats before, after;
         store_stats(pair.follower.store, &before);
@@ -140,19 +148,26 @@ START_TEST(wide_deletes_are_written_copied_and_removed_in_parts)
 {
     begin();
     delete_in_wide_holes();
-    ck_assert_uint_lt(install(MSG_INSTALL_FULL), 6 * MIB);
+    ck_assert_uint_lt(install(MSG_INSTALL_FULL), RECORDS_BATCH_BYTES);
+
+    /* The records go in several commands, and on the follower in several batches. */
     ck_assert_uint_gt(raise_floor(), 2);
-    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), 6 * MIB);
+    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), RECORDS_BATCH_BYTES);
     end();
 }
 END_TEST
 
 START_TEST(a_delete_counts_the_tombstones_of_short_ranges)
 {
+    /* Each range is too short for a range tombstone, so each message costs a row. */
+    enum { WIDTH = 100, SHORT_RANGES = 3 * WORK_DELETE_ROWS / WIDTH };
     begin();
-    pair_fill(&pair, room, 300 * 100, /* both */ true);
-    ck_assert_uint_gt(delete_ranges(300, 100), 1);
-    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), 3 * MIB);
+    pair_fill(&pair, room, SHORT_RANGES * WIDTH, /* both */ true);
+
+    uint32_t commands = delete_ranges(SHORT_RANGES, WIDTH);
+
+    ck_assert_uint_gt(commands, 1);
+    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), TOMBSTONES_BATCH_BYTES);
     end();
 }
 END_TEST
@@ -168,54 +183,68 @@ static uint64_t range_tombstones(struct rig *replica)
 START_TEST(range_tombstones_do_not_overlap)
 {
     /* Both replicas have a long deleted range, with a range tombstone. */
+    enum { MESSAGES = 1000, LONG_START = 400, LONG_END = 599, SHORT_RANGES = 100, RIGHT_SIDE = 700, SIDES = 2 };
     begin();
-    pair_fill(&pair, room, 1000, /* both */ true);
-    pair_delete_one(&pair, room, 400, 599, /* both */ true);
+    pair_fill(&pair, room, MESSAGES, /* both */ true);
+    pair_delete_one(&pair, room, LONG_START, LONG_END, /* both */ true);
     ck_assert_uint_eq(range_tombstones(rig), 1);
 
     /* A delete around it removes only the two new messages, also on a replica that catches up. */
-    pair_delete_one(&pair, room, 399, 600, /* both */ false);
+    pair_delete_one(&pair, room, LONG_START - 1, LONG_END + 1, /* both */ false);
     ck_assert_uint_eq(range_tombstones(rig), 1);
     (void)install(MSG_INSTALL_DELTA); /* it begins with a flush, which resets the count */
     ck_assert_uint_eq(range_tombstones(&pair.follower), 0);
 
-    /* Each side gets 100 short deleted ranges. To clear the channel, each side needs one tombstone for these, and one
+    /* Each side gets many short deleted ranges. To clear the channel, each side needs one tombstone for these, and one
      * for its messages. */
-    for (uint64_t i = 1; i <= 100; i++) {
+    for (uint64_t i = 1; i <= SHORT_RANGES; i++) {
         pair_delete_one(&pair, room, 2 * i, 2 * i, /* both */ false);
-        pair_delete_one(&pair, room, 700 + 2 * i, 700 + 2 * i, /* both */ false);
+        pair_delete_one(&pair, room, RIGHT_SIDE + 2 * i, RIGHT_SIDE + 2 * i, /* both */ false);
     }
-    pair_delete_one(&pair, room, 1, 1000, /* both */ false);
-    ck_assert_uint_eq(range_tombstones(rig), 1 + 2 * 2);
+    pair_delete_one(&pair, room, 1, MESSAGES, /* both */ false);
+    ck_assert_uint_eq(range_tombstones(rig), 1 + SIDES * 2);
     end();
 }
 END_TEST
 
 START_TEST(the_messages_between_long_deleted_ranges_are_removed_in_parts)
 {
-    enum { GAPS = 300, WIDTH = 199, LAST_SEQ = GAPS * WIDTH };
+    /* Long deleted ranges alternate with runs of messages that are just too short for a range tombstone. */
+    enum { LONG_RANGE = 100, RUN = LONG_RANGE - 1, WIDTH = LONG_RANGE + RUN };
+    enum { COMMANDS = 3, RUNS = COMMANDS * WORK_DELETE_ROWS / LONG_RANGE, LAST_SEQ = RUNS * WIDTH };
     begin();
     pair_fill(&pair, room, LAST_SEQ, /* both */ true);
     for (uint64_t seq = 1; seq < LAST_SEQ; seq += WIDTH)
-        pair_delete_one(&pair, room, seq, seq + 99, /* both */ true);
+        pair_delete_one(&pair, room, seq, seq + LONG_RANGE - 1, /* both */ true);
 
     uint32_t commands = 0;
     for (uint64_t done = 0; done < LAST_SEQ; commands++)
         done = rig_delete(rig, room, done + 1, LAST_SEQ).end_seq;
-    ck_assert_uint_eq(commands, 3);
-    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), 3 * MIB);
+
+    ck_assert_uint_eq(commands, COMMANDS);
+    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), TOMBSTONES_BATCH_BYTES);
     end();
 }
 END_TEST
 
-START_TEST(a_delete_counts_the_large_messages_that_it_reads)
+/* The odd seqs get small messages, and the even seqs large ones. */
+static void append_small_and_large(uint32_t pairs)
 {
-    begin();
-    for (uint32_t i = 0; i < 40; i++) {
+    for (uint32_t i = 0; i < pairs; i++) {
         rig_fill(rig, room, 1);
         append_large(NULL);
     }
-    ck_assert_uint_eq(delete_ranges(40, 2), 2);
+}
+
+START_TEST(a_delete_counts_the_large_messages_that_it_reads)
+{
+    enum { LARGE = LARGE_MESSAGES_PER_ENTRY + 8 };
+    begin();
+    append_small_and_large(LARGE);
+
+    uint32_t commands = delete_ranges(LARGE, /* width */ 2);
+
+    ck_assert_uint_eq(commands, 2);
     end();
 }
 END_TEST
@@ -226,22 +255,29 @@ START_TEST(many_edited_messages_are_removed_in_parts)
     begin();
     rig_fill(rig, room, COUNT);
     for (uint64_t seq = 1; seq <= COUNT; seq++)
-        (void)apply((struct command){COMMAND_EDIT, .edit = {channel_of(room), seq, 1, bytes_of_string("new")}});
+        (void)rig_edit(rig, room, seq, /* version */ 1, "new");
     (void)install(MSG_INSTALL_FULL);
 
     for (uint64_t done = 0; done < COUNT; done += WORK_DELETE_EDITS)
         ck_assert_uint_eq(rig_delete(rig, room, done + 1, COUNT).deleted_count, WORK_DELETE_EDITS);
-    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), 3 * MIB / 2);
+
+    ck_assert_uint_lt(install(MSG_INSTALL_DELTA), EDITS_BATCH_BYTES);
     end();
 }
 END_TEST
 
-/* The result is the same whether the large message is in the open batch or in the store. */
+static uint64_t most_reads_of_an_append(void)
+{
+    return msg_work_peak(rig->msg, COMMAND_APPEND).rows_read;
+}
+
 START_TEST(an_append_cannot_read_one_large_message_a_thousand_times)
 {
-    static struct message_body messages[1000];
-    static struct command_original originals[1000];
-    for (uint32_t i = 0; i < ARRAY_LEN(messages); i++) {
+    /* Each small message names the large one: by its number, and as an import by its seq. */
+    enum { COUNT = 1000, FEW_READS = 5, READS_IN_BUDGET = LARGE_MESSAGES_PER_ENTRY + 18 };
+    static struct message_body messages[COUNT];
+    static struct command_original originals[COUNT];
+    for (uint32_t i = 0; i < COUNT; i++) {
         messages[i] = message_of("small", "same");
         originals[i].seq = 1;
     }
@@ -250,44 +286,65 @@ START_TEST(an_append_cannot_read_one_large_message_a_thousand_times)
     rig_reopen(rig);
     append_large("same");
 
-    ck_assert_int_eq(append(channel_of(room), messages, NULL, 1000)->err, ERR_TOO_LARGE);
-    ck_assert_uint_lt(msg_work_peak(rig->msg, COMMAND_APPEND).rows_read, 5);
+    /* In the open batch it needs no read. But it may be in the store of another replica, which must agree. */
+    ck_assert_int_eq(append(channel_of(room), messages, NULL, COUNT)->err, ERR_TOO_LARGE);
+    ck_assert_uint_lt(most_reads_of_an_append(), FEW_READS);
+
     rig_flush(rig);
-    ck_assert_int_eq(append(channel_of(room), messages, originals, 1000)->err, ERR_TOO_LARGE);
-    ck_assert_uint_lt(msg_work_peak(rig->msg, COMMAND_APPEND).rows_read, 50);
-    ck_assert_int_eq(append(channel_of(room), messages, NULL, 1000)->err, ERR_TOO_LARGE);
-    ck_assert_uint_lt(msg_work_peak(rig->msg, COMMAND_APPEND).rows_read, 1000 + 50); /* with the dedup rows */
+    ck_assert_int_eq(append(channel_of(room), messages, originals, COUNT)->err, ERR_TOO_LARGE);
+    ck_assert_uint_lt(most_reads_of_an_append(), READS_IN_BUDGET);
+
+    /* Without a seq, each message also reads its dedup row. */
+    ck_assert_int_eq(append(channel_of(room), messages, NULL, COUNT)->err, ERR_TOO_LARGE);
+    ck_assert_uint_lt(most_reads_of_an_append(), COUNT + READS_IN_BUDGET);
+
+    /* One such message gets its proper answer. */
     ck_assert_int_eq(append(channel_of(room), messages, NULL, 1)->err, ERR_CLIENT_MSG_NO_REUSED);
     end();
 }
 END_TEST
 
-START_TEST(the_longest_lists_stay_within_their_bounds)
+START_TEST(the_longest_lists_of_channels_stay_within_their_bounds)
 {
+    /* Each message has the longest names, a ttl and a channel of its own. Together they nearly fill a command. */
+    enum { PAYLOAD_BYTES = 3400 };
     static struct command_part parts[ENTRY_MESSAGES_MAX];
     static struct command_ttl ttls[DROP_TTLS_MAX];
-    static struct message_body messages[DROP_SENDERS_MAX];
-    static struct bytes users[DROP_SENDERS_MAX];
-    static uint8_t payload[3400];
+    static uint8_t payload[PAYLOAD_BYTES];
     begin();
     const struct message_body message = {.payload = bytes_of(payload, sizeof(payload)),
-                                         .from_uid = name_of(1, 255),
-                                         .client_msg_no = name_of(1, 128),
+                                         .from_uid = name_of(1, MESSAGE_FROM_UID_MAX_BYTES),
+                                         .client_msg_no = name_of(1, MESSAGE_CLIENT_MSG_NO_MAX_BYTES),
                                          .expire_s = 1};
     for (uint32_t i = 0; i < DROP_TTLS_MAX; i++)
-        ttls[i] = (struct command_ttl){next_channel(), /* expires_ms */ 1, /* seq */ 9};
+        ttls[i] = (struct command_ttl){next_channel(), .expires_ms = 1, .seq = 9};
     for (uint32_t i = 0; i < ENTRY_MESSAGES_MAX; i++)
         parts[i] = (struct command_part){ttls[i].channel, .messages = &message, .messages_count = 1};
+
     (void)apply((struct command){COMMAND_APPEND, .append = {parts, ENTRY_MESSAGES_MAX}});
     (void)apply((struct command){COMMAND_DROP_TTLS, .drop_ttls = {ttls, DROP_TTLS_MAX}});
 
+    ck_assert_ok(msg_check_work(rig->msg, why));
+    end();
+}
+END_TEST
+
+START_TEST(the_longest_list_of_senders_stays_within_its_bound)
+{
+    /* The messages of these users are deleted. As many others follow as the command may have to read. */
+    static struct message_body messages[DROP_SENDERS_MAX];
+    static struct bytes users[DROP_SENDERS_MAX];
+    begin();
     for (uint32_t i = 0; i < DROP_SENDERS_MAX; i++)
-        messages[i].from_uid = users[i] = name_of(i, 255);
+        messages[i].from_uid = users[i] = name_of(i, MESSAGE_FROM_UID_MAX_BYTES);
     (void)append(channel_of(room), messages, NULL, DROP_SENDERS_MAX);
     (void)rig_delete(rig, room, 1, DROP_SENDERS_MAX);
-    rig_fill(rig, room, 10000);
-    (void)apply((struct command){COMMAND_DROP_SENDERS,
-                                 .drop_senders = {channel_of(room), DROP_SENDERS_MAX, users, DROP_SENDERS_MAX}});
+    rig_fill(rig, room, SENDERS_TAIL_MAX);
+
+    (void)apply(
+        (struct command){COMMAND_DROP_SENDERS,
+                         .drop_senders = {channel_of(room), .through_seq = DROP_SENDERS_MAX, users, DROP_SENDERS_MAX}});
+
     ck_assert_uint_eq(msg_work_peak(rig->msg, COMMAND_DROP_SENDERS).rows_written, DROP_SENDERS_MAX);
     end();
 }
@@ -295,22 +352,27 @@ END_TEST
 
 START_TEST(forgetting_counts_the_size_of_records)
 {
+    /* The channel is empty, and has few but very large records. */
+    enum { COMMANDS_MAX = 10 };
     begin();
     delete_in_wide_holes();
     (void)rig_delete_ranges(rig, room, &(struct range){1, ORIGINAL_SEQ_MAX}, 1, COMMAND_CLAMP);
+
+    /* Each command stays within its bound, and still gets on. */
     const struct command forget = {COMMAND_FORGET, .forget = {channel_of(room), .planned_at = rig->index[slot]}};
     for (uint32_t commands = 0; !apply(forget)->deleted.logged; commands++)
-        ck_assert_uint_lt(commands, 10);
+        ck_assert_uint_lt(commands, COMMANDS_MAX);
     end();
 }
 END_TEST
 
 static const struct msg_result *step(uint32_t job, enum delete_job_step what, struct selection selection)
 {
-    return apply((struct command){COMMAND_DELETE_JOB, .delete_job = {(uint8_t)what, name_of(job, 8), selection}});
+    return apply(
+        (struct command){COMMAND_DELETE_JOB, .delete_job = {(uint8_t)what, name_of(job, /* len */ 8), selection}});
 }
 
-START_TEST(old_jobs_and_proofs_are_removed_in_parts)
+START_TEST(old_jobs_are_removed_in_parts)
 {
     begin();
     is_follower_up = true;
@@ -319,18 +381,35 @@ START_TEST(old_jobs_and_proofs_are_removed_in_parts)
         (void)step(job, DELETE_JOB_END, (struct selection){0});
     }
     is_follower_up = false;
+
     ck_assert_uint_eq(raise_floor(), 2);
+
     ck_assert_uint_eq(all_jobs(rig->msg, slot, &rig->arena).count, 0);
     (void)install(MSG_INSTALL_DELTA);
-
-    for (uint32_t i = 0; i <= WORK_FLOOR_PROOFS; i++)
-        (void)apply((struct command){COMMAND_PROOF, .proof = {rig->index[slot], rig->index[slot], rig->index[slot]}});
-    ck_assert_uint_eq(raise_floor(), 2);
     end();
 }
 END_TEST
 
-/* 1,000 users with names of different lengths write in each channel. Their messages are deleted. Returns the users. */
+START_TEST(old_proofs_are_removed_in_parts)
+{
+    /* Each proof covers the entry before it. */
+    begin();
+    rig_fill(rig, room, 1);
+    for (uint32_t i = 0; i <= WORK_FLOOR_PROOFS; i++) {
+        uint64_t last = rig->index[slot];
+        (void)apply((struct command){COMMAND_PROOF, .proof = {.applied = last, .erased = last, .purged = last}});
+    }
+
+    ck_assert_uint_eq(raise_floor(), 2);
+
+    end();
+}
+END_TEST
+
+enum { CHANNELS_PER_END = WORK_JOB_USER_ROWS / SELECTION_USERS_MAX }; /* of leave_user_rows */
+
+/* As many users as a job can have write in each channel. Their names are long, and differ in length. Their messages are
+ * deleted. Returns the users. */
 static struct selection leave_user_rows(uint32_t channels)
 {
     static struct message_body messages[SELECTION_USERS_MAX];
@@ -372,18 +451,25 @@ static uint32_t count_user_rows(void)
 
 START_TEST(a_job_with_many_user_rows_ends_in_parts)
 {
+    enum { PARTS = 3, CHANNELS = (PARTS - 1) * CHANNELS_PER_END + 3 };
     begin();
-    struct selection users = leave_user_rows(23), elsewhere = users;
-    elsewhere.channel_prefix = bytes_of_string("other");
-    (void)step(1, DELETE_JOB_BEGIN, elsewhere);
-    ck_assert_uint_eq(end_job(1), 3);
-    ck_assert_uint_eq(count_user_rows(), 23000);
+    const struct selection users = leave_user_rows(CHANNELS);
 
-    (void)step(2, DELETE_JOB_BEGIN, users);
+    /* A job for other channels must examine the rows too, but leaves them. */
+    struct selection elsewhere = users;
+    elsewhere.channel_prefix = bytes_of_string("other");
+    (void)step(JOB, DELETE_JOB_BEGIN, elsewhere);
+    ck_assert_uint_eq(end_job(JOB), PARTS);
+    ck_assert_uint_eq(count_user_rows(), CHANNELS * SELECTION_USERS_MAX);
+
+    /* The next job removes them. A delta brings its first part, although the job has not ended. */
+    (void)step(SECOND_JOB, DELETE_JOB_BEGIN, users);
     (void)install(MSG_INSTALL_FULL);
-    ck_assert(step(2, DELETE_JOB_END, (struct selection){0})->is_unfinished);
+    ck_assert(step(SECOND_JOB, DELETE_JOB_END, (struct selection){0})->is_unfinished);
     (void)install(MSG_INSTALL_DELTA);
-    ck_assert_uint_eq(end_job(2), 2); /* a new leader does not know where the first END has stopped */
+
+    /* A new leader does not know where the first END has stopped. */
+    ck_assert_uint_eq(end_job(SECOND_JOB), PARTS - 1);
     ck_assert_uint_eq(count_user_rows(), 0);
     end();
 }
@@ -393,18 +479,20 @@ END_TEST
 START_TEST(no_job_lists_its_channels_after_a_part_of_an_end)
 {
     begin();
-    struct selection users = leave_user_rows(11);
-    (void)step(1, DELETE_JOB_BEGIN, users);
-    ck_assert(step(1, DELETE_JOB_END, (struct selection){0})->is_unfinished);
+    struct selection users = leave_user_rows(CHANNELS_PER_END + 1);
+    (void)step(JOB, DELETE_JOB_BEGIN, users);
+    ck_assert(step(JOB, DELETE_JOB_END, (struct selection){0})->is_unfinished);
     rig_flush(rig);
     rig_reopen(rig);
-    (void)step(2, DELETE_JOB_BEGIN, users);
-    ck_assert_uint_eq(end_job(2), 1);
-    (void)step(1, DELETE_JOB_CANCEL, (struct selection){0});
+
+    /* A second job removes the rest at once, and the first is cancelled. */
+    (void)step(SECOND_JOB, DELETE_JOB_BEGIN, users);
+    ck_assert_uint_eq(end_job(SECOND_JOB), 1);
+    (void)step(JOB, DELETE_JOB_CANCEL, (struct selection){0});
 
     rig_flush(rig);
     struct store_iter *iter = store_iter_delete_jobs(rig->store, NULL, slot);
-    for (int i = 0; i < 2; i++) {
+    for (int job = JOB; job <= SECOND_JOB; job++) {
         ck_assert(store_iter_next(iter));
         ck_assert(job_concerns_erasures(store_iter_delete_job(iter)));
         ck_assert(!store_iter_delete_job(iter)->lists_user_channels);
@@ -416,27 +504,32 @@ END_TEST
 
 START_TEST(users_without_rows_cost_no_reads)
 {
+    enum { FEW_READS = SELECTION_USERS_MAX / 50 };
     begin();
-    const struct msg_selection_query query = {.slot = slot, .selection = leave_user_rows(0)};
-    (void)step(1, DELETE_JOB_BEGIN, query.selection);
-    uint64_t reads = store_thread_reads();
+    const struct msg_selection_query query = {.slot = slot, .selection = leave_user_rows(/* channels */ 0)};
+    (void)step(JOB, DELETE_JOB_BEGIN, query.selection);
+    uint64_t reads_before = store_thread_reads();
+
     ck_assert_ok(msg_get_selected(rig->msg, &query, &rig->arena, &(struct msg_selected){0}, why));
-    ck_assert_uint_eq(end_job(1), 1);
-    ck_assert_uint_lt(store_thread_reads() - reads, 20);
+    ck_assert_uint_eq(end_job(JOB), 1);
+
+    ck_assert_uint_lt(store_thread_reads() - reads_before, FEW_READS);
     end();
 }
 END_TEST
 
 START_TEST(a_plan_to_forget_leaves_users_to_the_next_one)
 {
-    static struct message_body messages[900];
+    /* The users of a channel fit into one command. But all names together exceed PLAN_USERS_MAX_BYTES. */
+    enum { USERS = FORGET_USERS_MAX - 100, CHANNELS = 30 };
+    static struct message_body messages[USERS];
     begin();
-    for (uint32_t i = 0; i < ARRAY_LEN(messages); i++)
-        messages[i].from_uid = name_of(i, 255);
-    for (uint32_t i = 0; i < 30; i++) {
+    for (uint32_t i = 0; i < USERS; i++)
+        messages[i].from_uid = name_of(i, MESSAGE_FROM_UID_MAX_BYTES);
+    for (uint32_t i = 0; i < CHANNELS; i++) {
         struct channel channel = next_channel();
-        (void)append(channel, messages, NULL, ARRAY_LEN(messages));
-        (void)apply((struct command){COMMAND_DELETE, .delete_ = {channel, &(struct range){1, ARRAY_LEN(messages)}, 1}});
+        (void)append(channel, messages, NULL, USERS);
+        (void)apply((struct command){COMMAND_DELETE, .delete_ = {channel, &(struct range){1, USERS}, 1}});
     }
 
     uint32_t plans = 0;
@@ -446,29 +539,52 @@ START_TEST(a_plan_to_forget_leaves_users_to_the_next_one)
         for (uint32_t i = 0; i < plan.count; i++)
             (void)apply((struct command){COMMAND_FORGET, .forget = plan.commands[i]});
     }
+
     ck_assert_uint_eq(plans, 2);
     end();
 }
 END_TEST
 
-/* A healthy replica stops after 32 ranges. One that went on would differ from it. */
 START_TEST(a_delete_does_not_guess_the_size_of_damaged_messages)
 {
-    struct range ranges[33];
+    enum { LARGE = LARGE_MESSAGES_PER_ENTRY + 1, FEW = 10, FIRST_LARGE_ROW = 1, ANY_BIT = 1000 };
     begin();
-    for (uint64_t i = 0; i < ARRAY_LEN(ranges); i++) {
-        rig_fill(rig, room, 1);
-        append_large(NULL);
-        ranges[i] = (struct range){2 * i + 2, 2 * i + 2};
-    }
+    append_small_and_large(LARGE);
     rig_flush(rig);
-    ck_assert(memdisk_flip(rig->disk, STORE_MESSAGES, /* seq 2 */ 1, 1000));
+    ck_assert(memdisk_flip(rig->disk, STORE_MESSAGES, FIRST_LARGE_ROW, ANY_BIT));
 
-    struct blob *all =
-        command_encode(&(struct command){COMMAND_DELETE, .delete_ = {channel_of(room), ranges, ARRAY_LEN(ranges)}});
+    /* A healthy replica stops before the last range. One that went on would differ from it. */
+    struct range ranges[LARGE];
+    for (uint64_t i = 0; i < LARGE; i++)
+        ranges[i] = (struct range){2 * i + 2, 2 * i + 2};
+    struct blob *all = command_encode(&(struct command){COMMAND_DELETE, .delete_ = {channel_of(room), ranges, LARGE}});
     ck_assert_int_eq(msg_check_needed_rows(rig->msg, slot, blob_bytes(all), NULL), ERR_CORRUPT);
     blob_unref(all);
-    ck_assert_uint_eq(delete_ranges(10, 2), 1);
+
+    /* A few ranges stay within the budget, whatever the size of the damaged message was. */
+    ck_assert_uint_eq(delete_ranges(FEW, /* width */ 2), 1);
+    end();
+}
+END_TEST
+
+/* Pretends that the worst delete so far has done this work. */
+static enum err check_with_peak(struct msg_work peak)
+{
+    rig->msg->work_peaks[COMMAND_DELETE] = peak;
+    return msg_check_work(rig->msg, NULL);
+}
+
+/* All other tests of the bounds rely on this check. */
+START_TEST(the_check_notices_each_kind_of_excess)
+{
+    const struct msg_work bound = msg_work_bound(COMMAND_DELETE);
+    begin();
+
+    ck_assert_int_eq(check_with_peak(bound), OK);
+    ck_assert_int_eq(check_with_peak((struct msg_work){.rows_read = bound.rows_read + 1}), ERR_TOO_LARGE);
+    ck_assert_int_eq(check_with_peak((struct msg_work){.rows_written = bound.rows_written + 1}), ERR_TOO_LARGE);
+    ck_assert_int_eq(check_with_peak((struct msg_work){.bytes_written = bound.bytes_written + 1}), ERR_TOO_LARGE);
+
     end();
 }
 END_TEST
@@ -476,12 +592,13 @@ END_TEST
 Suite *suite_work(void)
 {
     return UNIT_SUITE(
-        "work", 120, wide_deletes_are_written_copied_and_removed_in_parts, range_tombstones_do_not_overlap,
-        the_messages_between_long_deleted_ranges_are_removed_in_parts, a_delete_counts_the_tombstones_of_short_ranges,
-        a_delete_counts_the_large_messages_that_it_reads, many_edited_messages_are_removed_in_parts,
-        an_append_cannot_read_one_large_message_a_thousand_times, the_longest_lists_stay_within_their_bounds,
-        forgetting_counts_the_size_of_records, old_jobs_and_proofs_are_removed_in_parts,
+        "work", 120, wide_deletes_are_written_copied_and_removed_in_parts,
+        a_delete_counts_the_tombstones_of_short_ranges, range_tombstones_do_not_overlap,
+        the_messages_between_long_deleted_ranges_are_removed_in_parts, a_delete_counts_the_large_messages_that_it_reads,
+        many_edited_messages_are_removed_in_parts, an_append_cannot_read_one_large_message_a_thousand_times,
+        the_longest_lists_of_channels_stay_within_their_bounds, the_longest_list_of_senders_stays_within_its_bound,
+        forgetting_counts_the_size_of_records, old_jobs_are_removed_in_parts, old_proofs_are_removed_in_parts,
         a_job_with_many_user_rows_ends_in_parts, no_job_lists_its_channels_after_a_part_of_an_end,
         users_without_rows_cost_no_reads, a_plan_to_forget_leaves_users_to_the_next_one,
-        a_delete_does_not_guess_the_size_of_damaged_messages);
+        a_delete_does_not_guess_the_size_of_damaged_messages, the_check_notices_each_kind_of_excess);
 }
