@@ -5,9 +5,12 @@
 #include "msg/apply/users.h"
 #include "msg/jobs.h"
 #include "rig.h"
+#include "store/jobs.h"
 #include "unit.h"
 
 Suite *suite_jobs(void);
+
+enum { SLOT = 0, OTHER_SLOT = 1 };
 
 static struct rig rig;
 
@@ -26,26 +29,35 @@ static struct msg_job_result apply(uint32_t slot, struct command_delete_job job)
     return ret;
 }
 
-/* Job N belongs to the operator "op-0" or "op-1", by its last bit, and begins at the time N + 1. */
-static struct msg_job_result begin(uint32_t slot, int number, struct bytes users, bool blocks)
+static uint64_t began_ms_of(int job)
 {
-    return apply(slot, (struct command_delete_job){.step = DELETE_JOB_BEGIN,
-                                                   .job = name_of("job", number),
-                                                   .selection.from_uid = users,
-                                                   .origin.operator_name = name_of("op", number % 2),
-                                                   .blocks = blocks,
-                                                   .began_ms = (uint64_t)number + 1});
+    return (uint64_t)job + 1;
 }
 
-static void step(uint32_t slot, enum delete_job_step what, int number)
+/* A job belongs to the operator "op-0" if its number is even, and otherwise to "op-1". */
+static struct command_delete_job beginning_of(int job, struct bytes users)
 {
-    apply(slot, (struct command_delete_job){.step = (uint8_t)what, .job = name_of("job", number)});
+    return (struct command_delete_job){.step = DELETE_JOB_BEGIN,
+                                       .job = name_of("job", job),
+                                       .selection.from_uid = users,
+                                       .origin.operator_name = name_of("op", job % 2),
+                                       .began_ms = began_ms_of(job)};
+}
+
+static struct msg_job_result begin(uint32_t slot, int job, struct bytes users)
+{
+    return apply(slot, beginning_of(job, users));
+}
+
+static void step(uint32_t slot, enum delete_job_step what, int job)
+{
+    apply(slot, (struct command_delete_job){.step = (uint8_t)what, .job = name_of("job", job)});
 }
 
 static void prove(uint32_t slot, uint64_t applied, uint64_t purged)
 {
-    msg_result_free(
-        rig_apply(&rig, slot, &(struct command){.kind = COMMAND_PROOF, .proof = {applied, purged, purged}}));
+    rig_run(&rig, slot,
+            (struct command){.kind = COMMAND_PROOF, .proof = {.applied = applied, .erased = purged, .purged = purged}});
 }
 
 /* Counts the jobs on all pages of a list, and checks that they descend. */
@@ -66,55 +78,77 @@ static uint32_t count_listed(struct msg_jobs_query query)
     return count;
 }
 
+static uint32_t count_in(enum msg_jobs_list list)
+{
+    return count_listed((struct msg_jobs_query){.slot = SLOT, .list = (uint8_t)list});
+}
+
+/* ---- limits ----------------------------------------------------------------------------------- */
+
 START_TEST(only_running_jobs_take_a_place)
 {
+    enum { RUNNING_JOB = 7, NEXT_JOB = RUNNING_JOBS_MAX };
     rig_open_memory(&rig);
-    for (int i = 0; i < RUNNING_JOBS_MAX; i++)
-        ck_assert(!begin(0, i, name_of("user", i), false).is_busy);
-    ck_assert(begin(0, RUNNING_JOBS_MAX, BYTES_NONE, false).is_busy);
-    ck_assert_uint_eq(begin(0, 7, BYTES_NONE, false).began_ms, 8); /* a retry */
-    step(0, DELETE_JOB_END, 0);
+    for (int job = 0; job < RUNNING_JOBS_MAX; job++)
+        ck_assert(!begin(SLOT, job, name_of("user", job)).is_busy);
+
+    /* A new job is refused. A retry gets its first result. */
+    ck_assert(begin(SLOT, NEXT_JOB, BYTES_NONE).is_busy);
+    ck_assert_uint_eq(begin(SLOT, RUNNING_JOB, BYTES_NONE).began_ms, began_ms_of(RUNNING_JOB));
+
+    /* An ended job leaves room for exactly one, also after a restart. */
+    step(SLOT, DELETE_JOB_END, /* job */ 0);
     rig_flush(&rig);
     rig_reopen(&rig);
-    ck_assert(!begin(0, RUNNING_JOBS_MAX, BYTES_NONE, false).is_busy);
-    ck_assert(begin(0, RUNNING_JOBS_MAX + 1, BYTES_NONE, false).is_busy);
-    (void)rig_check(&rig, 0);
+    ck_assert(!begin(SLOT, NEXT_JOB, BYTES_NONE).is_busy);
+    ck_assert(begin(SLOT, NEXT_JOB + 1, BYTES_NONE).is_busy);
+    (void)rig_check(&rig, SLOT);
     rig_close(&rig);
 }
 END_TEST
 
 START_TEST(the_names_of_running_jobs_are_limited)
 {
+    enum { EXTRA_BYTES_PER_USER = 64 }; /* see counted_names_bytes */
     struct bytes names[SELECTION_USERS_MAX];
-    int begun = 0;
     rig_open_memory(&rig);
     for (int i = 0; i < SELECTION_USERS_MAX; i++)
         names[i] = name_of("user", i);
-    struct bytes users = selection_join_users(names, SELECTION_USERS_MAX, &rig.arena);
-    while (begun < 100 && !begin(0, begun, users, false).is_busy)
-        begun++;
-    ck_assert_int_eq(begun, 15);
-    ck_assert(!begin(0, 100, name_of("user", 0), false).is_busy); /* an ordinary erasure */
-    step(0, DELETE_JOB_CANCEL, 3);
-    ck_assert(!begin(0, begun, users, false).is_busy);
+    const struct bytes many_users = selection_join_users(names, SELECTION_USERS_MAX, &rig.arena);
+    const int bytes_per_job = (int)many_users.len + SELECTION_USERS_MAX * EXTRA_BYTES_PER_USER;
+
+    /* Large jobs begin until their names have reached the limit. */
+    int job = 0;
+    for (; job * bytes_per_job < RUNNING_NAMES_MAX_BYTES; job++)
+        ck_assert(!begin(SLOT, job, many_users).is_busy);
+    ck_assert(begin(SLOT, job, many_users).is_busy);
+
+    /* An ordinary erasure still gets in. */
+    ck_assert(!begin(SLOT, job + 1, name_of("user", 0)).is_busy);
+
+    step(SLOT, DELETE_JOB_CANCEL, /* job */ 3);
+    ck_assert(!begin(SLOT, job, many_users).is_busy);
     rig_close(&rig);
 }
 END_TEST
 
 START_TEST(more_slots_allow_fewer_jobs)
 {
-    int begun = 0;
+    enum { MANY_SLOTS = 1024 };
     rig_open_memory(&rig);
     msg_free(rig.msg);
-    rig.msg = msg_new(&(struct msg_options){.store = rig.store, .slot_count = 1024});
-    while (begun < RUNNING_JOBS_MAX && !begin(0, begun, name_of("user", begun), false).is_busy)
+    rig.msg = msg_new(&(struct msg_options){.store = rig.store, .slot_count = MANY_SLOTS});
+
+    int begun = 0;
+    while (begun < RUNNING_JOBS_MAX && !begin(SLOT, begun, name_of("user", begun)).is_busy)
         begun++;
-    ck_assert_int_eq(begun, 62);
+
+    ck_assert_int_eq(begun, RUNNING_PARTS_MAX / MANY_SLOTS);
     rig_close(&rig);
 }
 END_TEST
 
-/* Returns 1,000 users that only this job has. */
+/* Returns as many users as a job can have. No other job has them. */
 static struct bytes users_of(int job)
 {
     struct bytes names[SELECTION_USERS_MAX];
@@ -127,21 +161,25 @@ static struct bytes users_of(int job)
 
 START_TEST(slots_share_the_users_of_a_job)
 {
+    enum { JOB = 0 };
     rig_open_memory(&rig);
-    struct bytes users = users_of(0);
-    begin(0, 0, users, false);
-    begin(1, 0, users, false);
+    struct bytes users = users_of(JOB);
+
+    begin(SLOT, JOB, users);
+    begin(OTHER_SLOT, JOB, users);
     ck_assert_uint_eq(rig.msg->job_users.bytes, users.len);
 
+    /* After a restart, any command loads the jobs of its slot. */
     rig_flush(&rig);
     rig_reopen(&rig);
-    step(0, DELETE_JOB_SPREAD, 0); /* a command loads its slot */
-    step(1, DELETE_JOB_SPREAD, 0);
+    step(SLOT, DELETE_JOB_SPREAD, JOB);
+    step(OTHER_SLOT, DELETE_JOB_SPREAD, JOB);
     ck_assert_uint_eq(rig.msg->job_users.bytes, users.len);
 
-    step(0, DELETE_JOB_END, 0);
+    /* The last slot frees the names. */
+    step(SLOT, DELETE_JOB_END, JOB);
     ck_assert_uint_eq(rig.msg->job_users.bytes, users.len);
-    step(1, DELETE_JOB_CANCEL, 0);
+    step(OTHER_SLOT, DELETE_JOB_CANCEL, JOB);
     ck_assert_uint_eq(rig.msg->job_users.bytes, 0);
     rig_close(&rig);
 }
@@ -150,15 +188,19 @@ END_TEST
 START_TEST(slots_share_their_rules)
 {
     const struct retention_rule rule = {.name = bytes_of_string("week"), .limits.max_messages = 7};
-    struct command copy = {.kind = COMMAND_RULES, .rules = {{.items = &rule, .count = 1}, .is_copy = true}};
     rig_open_memory(&rig);
-    for (copy.rules.rules.revision = 1; copy.rules.rules.revision <= 2; copy.rules.rules.revision++) {
-        msg_result_free(rig_apply(&rig, 0, &copy));
-        msg_result_free(rig_apply(&rig, 1, &copy));
-        ck_assert_ptr_eq(rig.msg->slots[0]->rules.items, rig.msg->slots[1]->rules.items);
+
+    /* The second revision also shows that the first one is freed. */
+    for (uint64_t revision = 1; revision <= 2; revision++) {
+        const struct command copy = {.kind = COMMAND_RULES,
+                                     .rules = {{.revision = revision, .items = &rule, .count = 1}, .is_copy = true}};
+        rig_run(&rig, SLOT, copy);
+        rig_run(&rig, OTHER_SLOT, copy);
+
+        ck_assert_ptr_eq(rig.msg->slots[SLOT]->rules.items, rig.msg->slots[OTHER_SLOT]->rules.items);
         ck_assert_uint_eq(map_count(rig.msg->rule_sets.by_bytes), 1);
     }
-    (void)rig_check(&rig, 1);
+    (void)rig_check(&rig, OTHER_SLOT);
     rig_close(&rig);
 }
 END_TEST
@@ -216,42 +258,57 @@ START_TEST(each_user_of_a_job_is_found)
 }
 END_TEST
 
-/* Job 0 keeps running, and job 1 has not reached all slots. */
+/* ---- lists and consumers ---------------------------------------------------------------------- */
+
 START_TEST(lists_have_the_unfinished_jobs)
 {
-    enum { JOBS = 250 };
+    /* The jobs fill several pages. All but one end, and all but one reach all slots. */
+    enum { JOBS = 5 * MSG_JOBS_PAGE_MAX / 2, RUNNING_JOB = 0, PARTIAL_JOB = 1 };
     uint64_t ended[JOBS];
     rig_open_memory(&rig);
-    for (int i = 0; i < JOBS; i++) {
-        begin(0, i, name_of("user", i), false);
-        if (i != 1)
-            step(0, DELETE_JOB_SPREAD, i);
-        if (i != 0)
-            step(0, DELETE_JOB_END, i);
-        ended[i] = rig.index[0];
+    for (int job = 0; job < JOBS; job++) {
+        begin(SLOT, job, name_of("user", job));
+        if (job != PARTIAL_JOB)
+            step(SLOT, DELETE_JOB_SPREAD, job);
+        if (job != RUNNING_JOB)
+            step(SLOT, DELETE_JOB_END, job);
+        ended[job] = rig.index[SLOT];
     }
-    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN}), JOBS);
-    prove(0, ended[239], ended[129]);
-    prove(0, ended[10], ended[5]);    /* a proof never goes back */
-    prove(0, UINT64_MAX, UINT64_MAX); /* and never beyond the log */
-    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_NEWEST}), JOBS);
-    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_PARTIAL}), 1);
-    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_UNAPPLIED}), 10 + 1);
-    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN}), 120 + 2);
-    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN, .operator_name = name_of("op", 0)}),
-                      60 + 1);
-    const struct consumer_progress late = {.confirmed = ended[99]};
-    ck_assert_uint_eq(
-        count_listed((struct msg_jobs_query){.list = MSG_JOBS_OPEN, .consumers = &late, .consumers_count = 1}),
-        150 + 2);
+    ck_assert_uint_eq(count_in(MSG_JOBS_OPEN), JOBS);
+
+    /* These numbers count jobs, from the oldest on. A proof never goes back, and never beyond the log. */
+    enum { CONFIRMED = 100, PURGED = 130, APPLIED = 240 };
+    prove(SLOT, ended[APPLIED - 1], ended[PURGED - 1]);
+    prove(SLOT, ended[10], ended[5]);
+    prove(SLOT, UINT64_MAX, UINT64_MAX);
+
+    enum { RUNNING = 1, PARTIAL = 1, UNPURGED = JOBS - PURGED };
+    ck_assert_uint_eq(count_in(MSG_JOBS_NEWEST), JOBS);
+    ck_assert_uint_eq(count_in(MSG_JOBS_PARTIAL), PARTIAL);
+    ck_assert_uint_eq(count_in(MSG_JOBS_UNAPPLIED), JOBS - APPLIED + RUNNING);
+    ck_assert_uint_eq(count_in(MSG_JOBS_OPEN), UNPURGED + RUNNING + PARTIAL);
+
+    const struct msg_jobs_query of_even_jobs = {.list = MSG_JOBS_OPEN, .operator_name = name_of("op", 0)};
+    ck_assert_uint_eq(count_listed(of_even_jobs), UNPURGED / 2 + RUNNING);
+
+    /* A late consumer keeps purged jobs open. */
+    const struct consumer_progress late = {.confirmed = ended[CONFIRMED - 1]};
+    const struct msg_jobs_query with_consumer = {.list = MSG_JOBS_OPEN, .consumers = &late, .consumers_count = 1};
+    ck_assert_uint_eq(count_listed(with_consumer), JOBS - CONFIRMED + RUNNING + PARTIAL);
+
+    /* The leader continues with the first job that lacks a proof. */
     struct msg_unproven unproven;
-    ck_assert_int_eq(msg_find_unproven(rig.msg, 0, &unproven), OK);
-    ck_assert(unproven.unapplied == ended[240] && unproven.unpurged == ended[130] &&
-              unproven.job_waiting_since_ms == 241);
-    (void)rig_check(&rig, 0);
+    ck_assert_int_eq(msg_find_unproven(rig.msg, SLOT, &unproven), OK);
+    ck_assert_uint_eq(unproven.unapplied, ended[APPLIED]);
+    ck_assert_uint_eq(unproven.unpurged, ended[PURGED]);
+    ck_assert_uint_eq(unproven.job_waiting_since_ms, began_ms_of(APPLIED));
+    (void)rig_check(&rig, SLOT);
     rig_close(&rig);
 }
 END_TEST
+
+enum { CLUSTER = 1, RESTORED_CLUSTER = 2 };
+enum { FIRST_INDEX = 10, SECOND_INDEX, THIRD_INDEX }; /* at which consumers were created */
 
 static struct consumer_state consumer_of(const char *prefix, uint64_t cluster, uint64_t since_index)
 {
@@ -267,12 +324,13 @@ static bool waits_for(uint32_t slot, struct consumer_state consumer)
                .slot = slot, .list = MSG_JOBS_OPEN, .consumers = &progress, .consumers_count = 1}) > 0;
 }
 
+/* Begins the only job, for the channel "room-7". These consumers exist at that time. */
 static void begin_in_room(uint32_t slot, struct consumers consumers)
 {
     struct selection room = selection_of_channel(channel_of("room-7"));
     room.foreign_consumers = consumers_list_foreign(&consumers, &room, &rig.arena);
     apply(slot, (struct command_delete_job){.step = DELETE_JOB_BEGIN, .job = name_of("job", 0), .selection = room});
-    step(slot, DELETE_JOB_SPREAD, 0);
+    step(slot, DELETE_JOB_SPREAD, /* job */ 0);
 }
 
 static void end_and_prove(uint32_t slot, uint64_t deletes)
@@ -286,21 +344,24 @@ static void end_and_prove(uint32_t slot, uint64_t deletes)
 
 START_TEST(a_job_without_its_channel_id_knows_foreign_consumers)
 {
-    struct consumer_state known[] = {consumer_of("room-", 1, 10), consumer_of("room-70", 1, 11)};
+    /* The job finds nothing to delete. It ends, and loses the id of its channel. */
+    enum { READER, FOREIGN };
+    struct consumer_state known[] = {[READER] = consumer_of("room-", CLUSTER, FIRST_INDEX),
+                                     [FOREIGN] = consumer_of("room-70", CLUSTER, SECOND_INDEX)};
     uint32_t home = rig_slot(channel_of("room-7")), other = (home + 1) % RIG_SLOTS;
     rig_open_memory(&rig);
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
         begin_in_room(slot, (struct consumers){known, .count = ARRAY_LEN(known)});
-        end_and_prove(slot, 0);
+        end_and_prove(slot, /* deletes */ 0);
     }
 
-    ck_assert(waits_for(home, known[0]));
-    ck_assert(!waits_for(home, known[1]));
-    ck_assert(!waits_for(other, known[0]));
+    ck_assert(waits_for(home, known[READER]));
+    ck_assert(!waits_for(home, known[FOREIGN]));
+    ck_assert(!waits_for(other, known[READER]));
 
     /* Neither a later consumer nor one of a restored cluster is taken for the foreign one. */
-    ck_assert(waits_for(home, consumer_of("room-", 1, 12)));
-    ck_assert(waits_for(home, consumer_of("room-", 2, 11)));
+    ck_assert(waits_for(home, consumer_of("room-", CLUSTER, THIRD_INDEX)));
+    ck_assert(waits_for(home, consumer_of("room-", RESTORED_CLUSTER, SECOND_INDEX)));
     rig_close(&rig);
 }
 END_TEST
@@ -311,91 +372,220 @@ static void delete_first(struct channel channel, struct bytes request_id)
         .kind = COMMAND_DELETE,
         .delete_ = {
             .channel = channel, .ranges = &(struct range){1, 1}, .ranges_count = 1, .origin.request_id = request_id}};
-    msg_result_free(rig_apply(&rig, rig_slot(channel), &command));
+    rig_run(&rig, rig_slot(channel), command);
 }
 
 START_TEST(a_job_finds_its_channel_id_in_its_own_records)
 {
     uint32_t home = rig_slot(channel_of("room-7"));
-    char hall[32] = "";
-    for (int i = 0; i == 0 || rig_slot(channel_of(hall)) != home; i++)
-        (void)snprintf(hall, sizeof(hall), "hall-%d", i);
     rig_open_memory(&rig);
+    const char *hall = rig_next_channel(&rig, home, "hall-", &(uint32_t){0});
     rig_fill(&rig, hall, 1);
     rig_fill(&rig, "room-7", 1);
 
+    /* While the job runs, another request deletes in the hall. */
     begin_in_room(home, (struct consumers){0});
     delete_first(channel_of(hall), bytes_of_string("another request"));
     delete_first(channel_of("room-7"), name_of("job", 0));
-    end_and_prove(home, 1);
+    end_and_prove(home, /* deletes */ 1);
 
-    ck_assert(waits_for(home, consumer_of("room-", 1, 10)));
-    ck_assert(!waits_for(home, consumer_of("hall-", 1, 11)));
+    ck_assert(waits_for(home, consumer_of("room-", CLUSTER, FIRST_INDEX)));
+    ck_assert(!waits_for(home, consumer_of("hall-", CLUSTER, SECOND_INDEX)));
     rig_close(&rig);
 }
 END_TEST
 
-static bool is_refused(int user)
+/* ---- blocks and holds ------------------------------------------------------------------------- */
+
+enum { ANNS_FIRST_JOB, ANNS_SECOND_JOB, BOBS_JOB, CAYS_JOB };
+
+/* Opens the rig, and begins the four jobs, which block their users. Returns their slot. */
+static uint32_t block_three_users(void)
 {
-    struct message_body message = message_from("text", "", "");
-    message.from_uid = name_of("user", user);
-    return rig_append(&rig, "room", message).err == ERR_USER_BLOCKED;
+    static const char *const users[] = {
+        [ANNS_FIRST_JOB] = "ann", [ANNS_SECOND_JOB] = "ann", [BOBS_JOB] = "bob", [CAYS_JOB] = "cay"};
+    uint32_t slot = rig_slot(channel_of("room"));
+    rig_open_memory(&rig);
+    for (int job = 0; job < (int)ARRAY_LEN(users); job++) {
+        struct command_delete_job beginning = beginning_of(job, bytes_of_string(users[job]));
+        beginning.blocks = true;
+        apply(slot, beginning);
+    }
+    rig_flush(&rig);
+    return slot;
 }
+
+static bool is_refused(const char *user)
+{
+    return rig_append(&rig, "room", message_from("text", user, NULL)).err == ERR_USER_BLOCKED;
+}
+
+START_TEST(the_pages_of_blocks_have_each_user_once)
+{
+    enum { PAGE_SIZE = 2 };
+    uint32_t slot = block_three_users();
+    struct msg_blocks first, second;
+
+    ck_assert_ok(msg_list_blocks(rig.msg, slot, /* after */ BYTES_NONE, PAGE_SIZE, &rig.arena, &first, why));
+    ck_assert_uint_eq(first.count, PAGE_SIZE);
+    ck_assert_str_eq(rig_text(&rig, first.users[1]), "bob");
+    ck_assert(first.more);
+
+    ck_assert_ok(msg_list_blocks(rig.msg, slot, /* after */ first.users[1], PAGE_SIZE, &rig.arena, &second, why));
+    ck_assert_uint_eq(second.count, 1);
+    ck_assert_str_eq(rig_text(&rig, second.users[0]), "cay");
+    ck_assert(!second.more);
+    rig_close(&rig);
+}
+END_TEST
 
 START_TEST(a_block_ends_with_the_last_job_that_has_it)
 {
-    uint32_t slot = rig_slot(channel_of("room"));
-    struct msg_blocks page;
-    rig_open_memory(&rig);
-    for (int i = 0; i < 4; i++)
-        begin(slot, i, name_of("user", MAX(i, 1)), true);
-    rig_flush(&rig);
-    ck_assert_ok(msg_list_blocks(rig.msg, slot, BYTES_NONE, 2, &rig.arena, &page, why));
-    ck_assert(page.count == 2 && page.more && bytes_is_equal(page.users[1], name_of("user", 2)));
-    ck_assert_ok(msg_list_blocks(rig.msg, slot, page.users[1], 2, &rig.arena, &page, why));
-    ck_assert(page.count == 1 && !page.more && bytes_is_equal(page.users[0], name_of("user", 3)));
-    step(slot, DELETE_JOB_CANCEL, 0);
-    ck_assert(is_refused(1));
-    step(slot, DELETE_JOB_CANCEL, 1);
-    ck_assert(!is_refused(1));
+    uint32_t slot = block_three_users();
+
+    step(slot, DELETE_JOB_CANCEL, ANNS_FIRST_JOB);
+    ck_assert(is_refused("ann"));
+
+    step(slot, DELETE_JOB_CANCEL, ANNS_SECOND_JOB);
+    ck_assert(!is_refused("ann"));
+
     rig_flush(&rig);
     rig_reopen(&rig);
-    ck_assert(!is_refused(1) && is_refused(2));
+    ck_assert(!is_refused("ann"));
+    ck_assert(is_refused("bob"));
     (void)rig_check(&rig, slot);
     rig_close(&rig);
 }
 END_TEST
 
-static void raise_floor(uint32_t slot)
-{
-    const struct command command = {.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[slot]};
-    msg_result_free(rig_apply(&rig, slot, &command));
-}
-
-/* Both jobs have ended as held in this slot. Job 1 is then cancelled, because it still runs in another. */
 START_TEST(a_cancelled_job_is_not_renewed)
 {
+    /* Both jobs have ended as held in this slot. One is then cancelled, because it still runs in another. */
+    enum { HELD_JOB, CANCELLED_JOB, JOBS };
+    enum { LONG_TIME_MS = 1000000 };
     rig_open_memory(&rig);
-    for (int i = 0; i < 2; i++) {
-        begin(0, i, name_of("user", i), false);
-        step(0, DELETE_JOB_SPREAD, i);
-        step(0, DELETE_JOB_END_HELD, i);
+    for (int job = 0; job < JOBS; job++) {
+        begin(SLOT, job, name_of("user", job));
+        step(SLOT, DELETE_JOB_SPREAD, job);
+        step(SLOT, DELETE_JOB_END_HELD, job);
     }
-    step(0, DELETE_JOB_CANCEL, 1);
-    prove(0, rig.index[0], rig.index[0]);
-    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_HELD}), 2);
+    step(SLOT, DELETE_JOB_CANCEL, CANCELLED_JOB);
+    prove(SLOT, rig.index[SLOT], rig.index[SLOT]);
+    ck_assert_uint_eq(count_in(MSG_JOBS_HELD), JOBS);
 
-    rig.time_ms += 1000000;
+    /* The floor passes both, and renews only the held one. */
+    rig.time_ms += LONG_TIME_MS;
     uint64_t renewed_ms = rig.time_ms;
-    raise_floor(0);
-    ck_assert_uint_eq(count_listed((struct msg_jobs_query){.list = MSG_JOBS_HELD}), 1);
-    ck_assert(bytes_is_equal(all_jobs(rig.msg, 0, &rig.arena).items[0].job, name_of("job", 0)));
+    rig_run(&rig, SLOT, (struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[SLOT]});
+    ck_assert_uint_eq(count_in(MSG_JOBS_HELD), 1);
+    ck_assert(bytes_is_equal(all_jobs(rig.msg, SLOT, &rig.arena).items[0].job, name_of("job", HELD_JOB)));
 
     /* No alarm may say that the job has waited since it began. */
     struct msg_unproven unproven;
-    ck_assert_int_eq(msg_find_unproven(rig.msg, 0, &unproven), OK);
+    ck_assert_int_eq(msg_find_unproven(rig.msg, SLOT, &unproven), OK);
     ck_assert_uint_eq(unproven.job_waiting_since_ms, renewed_ms);
-    (void)rig_check(&rig, 0);
+    (void)rig_check(&rig, SLOT);
+    rig_close(&rig);
+}
+END_TEST
+
+/* ---- what an ended job leaves ----------------------------------------------------------------- */
+
+/* Returns the row of the slot's first job. Its lists are valid until rig_clear. */
+static struct row_delete_job stored_job(void)
+{
+    rig_flush(&rig);
+    struct store_iter *iter = store_iter_delete_jobs(rig.store, NULL, SLOT);
+    ck_assert(store_iter_next(iter));
+    struct row_delete_job row = *store_iter_delete_job(iter);
+    row.channel_numbers = arena_copy(&rig.arena, row.channel_numbers);
+    row.left_rows = arena_copy(&rig.arena, row.left_rows);
+    ck_assert_int_eq(store_iter_done(iter), OK);
+    return row;
+}
+
+static uint64_t only_item_of(struct bytes list)
+{
+    ck_assert_uint_eq(list.len, sizeof(uint64_t));
+    struct reader reader = reader_of(list);
+    return reader_le64(&reader);
+}
+
+static uint64_t number_of(const char *channel)
+{
+    struct store_value value;
+    struct row_channel row;
+    store_value_init(&value);
+    ck_assert_int_eq(store_get_channel(rig.store, NULL, SLOT, channel_of(channel), &value, &row), OK);
+    store_value_done(&value);
+    return row.number;
+}
+
+/* Opens the rig, and returns a channel with one message of Ann. */
+static const char *open_with_anns_room(void)
+{
+    rig_open_memory(&rig);
+    const char *room = rig_next_channel(&rig, SLOT, "room-", &(uint32_t){0});
+    rig_append(&rig, room, message_from("text", "ann", NULL));
+    return room;
+}
+
+/* Without the list, an undo of an earlier delete would bring back messages that the job has asked for too. */
+START_TEST(a_job_that_loses_its_prefix_lists_its_channels)
+{
+    enum { JOB = 0 };
+    const char *room = open_with_anns_room();
+    rig_fill(&rig, rig_next_channel(&rig, SLOT, "hall-", &(uint32_t){0}), 1);
+    struct command_delete_job beginning = beginning_of(JOB, BYTES_NONE);
+    beginning.selection = (struct selection){.channel_prefix = bytes_of_string("room-"), .forget_channels = true};
+    apply(SLOT, beginning);
+
+    step(SLOT, DELETE_JOB_END, JOB);
+
+    struct row_delete_job ended = stored_job();
+    ck_assert_uint_eq(ended.selection.channel_prefix.len, 0);
+    ck_assert_int_eq(ended.channels, JOB_CHANNELS_LISTED);
+    ck_assert_uint_eq(only_item_of(ended.channel_numbers), number_of(room));
+    rig_close(&rig);
+}
+END_TEST
+
+/* Without the list, an undo cannot tell that the job was for another user. */
+START_TEST(rows_from_after_its_beginning_do_not_fill_the_list_of_a_job)
+{
+    enum { JOB = 0 };
+    const char *room = open_with_anns_room();
+    begin(SLOT, JOB, bytes_of_string("ann"));
+
+    /* While the job runs, Ann writes in more new channels than the list can hold. */
+    for (uint32_t i = 0, number = 0; i < JOB_LIST_MAX + 1; i++)
+        rig_append(&rig, rig_next_channel(&rig, SLOT, "later-", &number), message_from("text", "ann", NULL));
+    step(SLOT, DELETE_JOB_CANCEL, JOB);
+
+    struct row_delete_job ended = stored_job();
+    struct row_user_channel old_row;
+    ck_assert_int_eq(store_get_user_channel(rig.store, NULL, SLOT, bytes_of_string("ann"), channel_of(room), &old_row),
+                     OK);
+    ck_assert(ended.lists_left_rows);
+    ck_assert_uint_eq(only_item_of(ended.left_rows), user_row_id(&old_row));
+    rig_close(&rig);
+}
+END_TEST
+
+/* A job runs in every slot, but the index of users should be rewritten only where the user has written. */
+START_TEST(only_a_job_that_removes_a_user_row_requests_a_purge_of_names)
+{
+    enum { STRANGERS_JOB, ANNS_JOB };
+    const char *room = open_with_anns_room();
+    rig_delete(&rig, room, 1, 1);
+
+    begin(SLOT, STRANGERS_JOB, bytes_of_string("stranger"));
+    step(SLOT, DELETE_JOB_END, STRANGERS_JOB);
+    ck_assert(!rig_requested_purge(&rig, SLOT, STORE_SLOT_NAMES_REMOVED));
+
+    begin(SLOT, ANNS_JOB, bytes_of_string("ann"));
+    step(SLOT, DELETE_JOB_END, ANNS_JOB);
+    ck_assert(rig_requested_purge(&rig, SLOT, STORE_SLOT_NAMES_REMOVED));
     rig_close(&rig);
 }
 END_TEST
@@ -405,7 +595,10 @@ Suite *suite_jobs(void)
     return UNIT_SUITE("jobs", 60, only_running_jobs_take_a_place, the_names_of_running_jobs_are_limited,
                       more_slots_allow_fewer_jobs, slots_share_the_users_of_a_job, slots_share_their_rules,
                       a_node_refuses_large_jobs_if_its_slots_have_too_many_names, each_user_of_a_job_is_found,
-                      lists_have_the_unfinished_jobs, a_block_ends_with_the_last_job_that_has_it,
-                      a_cancelled_job_is_not_renewed, a_job_without_its_channel_id_knows_foreign_consumers,
-                      a_job_finds_its_channel_id_in_its_own_records);
+                      lists_have_the_unfinished_jobs, a_job_without_its_channel_id_knows_foreign_consumers,
+                      a_job_finds_its_channel_id_in_its_own_records, the_pages_of_blocks_have_each_user_once,
+                      a_block_ends_with_the_last_job_that_has_it, a_cancelled_job_is_not_renewed,
+                      a_job_that_loses_its_prefix_lists_its_channels,
+                      rows_from_after_its_beginning_do_not_fill_the_list_of_a_job,
+                      only_a_job_that_removes_a_user_row_requests_a_purge_of_names);
 }

@@ -16,6 +16,9 @@ Suite *suite_senders(void);
 static const char room[] = "room";
 
 enum row_state { NONE, ACTIVE, IDLE };
+enum { ANNS_SEQ = 1, BOBS_SEQ = 2, LAST_SEQ = BOBS_SEQ }; /* after begin */
+enum { KEEPS_NONE = 0 };                                  /* for raise_floor */
+enum { WINDOW = 10 };                                     /* of a sweep; more user rows than most tests have */
 
 static uint32_t room_slot(void)
 {
@@ -24,7 +27,7 @@ static uint32_t room_slot(void)
 
 static void apply(struct rig *rig, struct command command)
 {
-    msg_result_free(rig_apply(rig, room_slot(), &command));
+    rig_run(rig, room_slot(), command);
 }
 
 static uint64_t send_as(struct rig *rig, const char *user)
@@ -38,7 +41,8 @@ static struct row_user_channel row_of(struct rig *rig, const char *channel, cons
     rig_flush(rig);
     enum err err = store_get_user_channel(rig->store, NULL, rig_slot(channel_of(channel)), bytes_of_string(user),
                                           channel_of(channel), &row);
-    ck_assert(err == OK || err == ERR_NOT_FOUND);
+    if (err != ERR_NOT_FOUND)
+        ck_assert_int_eq(err, OK);
     return row;
 }
 
@@ -65,7 +69,8 @@ static enum row_state state_of(struct rig *rig, const char *user)
 static void drop(struct rig *rig, const char *user, uint64_t through_seq)
 {
     const struct bytes twice[] = {bytes_of_string(user), bytes_of_string(user)};
-    apply(rig, (struct command){COMMAND_DROP_SENDERS, .drop_senders = {channel_of(room), through_seq, twice, 2}});
+    apply(rig, (struct command){COMMAND_DROP_SENDERS,
+                                .drop_senders = {channel_of(room), through_seq, twice, ARRAY_LEN(twice)}});
 }
 
 static void raise_floor(struct rig *rig, uint64_t floor, uint64_t keeps_from)
@@ -81,15 +86,17 @@ static void prove(struct rig *rig, uint64_t purged)
 static void drop_and_purge_records(struct rig *rig)
 {
     uint64_t last = rig->index[room_slot()];
-    raise_floor(rig, last, 0);
+    raise_floor(rig, last, KEEPS_NONE);
     prove(rig, last);
 }
 
-static void set_hold(struct rig *rig, uint64_t revision, bool is_held)
+enum hold_is { LIFTED, PLACED };
+
+static void set_hold(struct rig *rig, uint64_t revision, enum hold_is state)
 {
     const struct hold hold = {.name = bytes_of_string("case"), .reason = bytes_of_string("lawsuit"), .revision = 1};
-    apply(rig, (struct command){COMMAND_RULES,
-                                .rules = {{.revision = revision, .holds = {&hold, is_held}}, .is_copy = true}});
+    const struct retention_rules rules = {.revision = revision, .holds = {&hold, .count = state == PLACED ? 1 : 0}};
+    apply(rig, (struct command){COMMAND_RULES, .rules = {rules, .is_copy = true}});
 }
 
 struct swept {
@@ -116,13 +123,13 @@ static struct swept sweep(struct rig *rig, uint32_t window)
     return ret;
 }
 
-/* Ann's only message, seq 1, is deleted. Bob has seq 2. Returns the log index of the delete. */
+/* Ann and Bob send one message each, and Ann's is deleted. Returns the log index of the delete. */
 static uint64_t begin(struct rig *rig)
 {
     rig_open_memory(rig);
     send_as(rig, "ann");
     send_as(rig, "bob");
-    ck_assert_uint_eq(rig_delete(rig, room, 1, 1).deleted_count, 1);
+    ck_assert_uint_eq(rig_delete(rig, room, ANNS_SEQ, ANNS_SEQ).deleted_count, 1);
     return rig->index[room_slot()];
 }
 
@@ -132,12 +139,12 @@ static void end(struct rig *rig)
     rig_close(rig);
 }
 
-static uint64_t marker_of(struct rig *rig, enum store_slot_key kind)
+/* Sends a message and deletes it. Returns its seq. */
+static uint64_t send_and_delete(struct rig *rig, const char *user)
 {
-    struct row_purge_marker marker;
-    rig_flush(rig);
-    ck_assert_int_eq(store_get_purge_marker(rig->store, room_slot(), kind, &marker), OK);
-    return marker.log_index;
+    uint64_t seq = send_as(rig, user);
+    rig_delete(rig, room, seq, seq);
+    return seq;
 }
 
 /* ---- the command ------------------------------------------------------------------------------ */
@@ -149,18 +156,18 @@ START_TEST(a_row_is_marked_and_then_removed)
     uint64_t id = id_of(&rig, "ann");
     drop_and_purge_records(&rig);
 
-    ck_assert_uint_eq(sweep(&rig, 10).names, 1);
+    ck_assert_uint_eq(sweep(&rig, WINDOW).names, 1);
     ck_assert_int_eq(state_of(&rig, "ann"), IDLE);
     ck_assert_uint_eq(id_of(&rig, "ann"), id);
 
-    ck_assert_uint_eq(sweep(&rig, 10).names, 1);
+    ck_assert_uint_eq(sweep(&rig, WINDOW).names, 1);
     ck_assert_int_eq(state_of(&rig, "ann"), NONE);
     ck_assert_int_eq(state_of(&rig, "bob"), ACTIVE);
-    ck_assert_uint_eq(marker_of(&rig, STORE_SLOT_NAMES_REMOVED), rig.index[room_slot()]);
+    ck_assert(rig_requested_purge(&rig, room_slot(), STORE_SLOT_NAMES_REMOVED));
 
     /* A command that finds no row has still brought the name into the Raft log. */
-    drop(&rig, "ann", 2);
-    ck_assert_uint_eq(marker_of(&rig, STORE_SLOT_REMAINS), rig.index[room_slot()]);
+    drop(&rig, "ann", LAST_SEQ);
+    ck_assert(rig_requested_purge(&rig, room_slot(), STORE_SLOT_REMAINS));
     end(&rig);
 }
 END_TEST
@@ -169,20 +176,20 @@ START_TEST(a_row_waits_until_its_deletes_are_dropped)
 {
     struct rig rig = {0};
     uint64_t deleted = begin(&rig);
-    drop(&rig, "ann", 2);
+    drop(&rig, "ann", LAST_SEQ);
     uint64_t marked = rig.index[room_slot()];
     prove(&rig, marked);
 
     /* The record of a requested delete can stay below the floor. */
-    raise_floor(&rig, marked, deleted);
-    drop(&rig, "ann", 2);
+    raise_floor(&rig, marked, /* keeps_from */ deleted);
+    drop(&rig, "ann", LAST_SEQ);
     ck_assert_uint_eq(row_of(&rig, room, "ann").idle_index, marked);
-    ck_assert_uint_eq(sweep(&rig, 10).names, 0);
+    ck_assert_uint_eq(sweep(&rig, WINDOW).names, 0);
 
     /* A later delete does not matter, so a room that always has new ones loses its old senders too. */
-    rig_delete(&rig, room, send_as(&rig, "bob"), 3);
-    raise_floor(&rig, marked, 0);
-    drop(&rig, "ann", 2);
+    send_and_delete(&rig, "bob");
+    raise_floor(&rig, marked, KEEPS_NONE);
+    drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), NONE);
     end(&rig);
 }
@@ -192,14 +199,17 @@ START_TEST(a_row_waits_until_its_deletes_are_purged)
 {
     struct rig rig = {0};
     uint64_t deleted = begin(&rig);
-    drop(&rig, "ann", 2);
-    raise_floor(&rig, deleted, 0);
+    drop(&rig, "ann", LAST_SEQ);
+
+    /* The record has left the delete log, but some node may still have the bytes. */
+    raise_floor(&rig, deleted, KEEPS_NONE);
     prove(&rig, deleted - 1);
-    drop(&rig, "ann", 2);
+    drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), IDLE);
 
-    prove(&rig, deleted); /* nothing makes a quiet slot purge up to the mark */
-    drop(&rig, "ann", 2);
+    /* A proof up to the delete is enough, because nothing makes a quiet slot purge up to the mark. */
+    prove(&rig, deleted);
+    drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), NONE);
     end(&rig);
 }
@@ -209,14 +219,17 @@ START_TEST(a_row_waits_for_records_without_a_name)
 {
     struct rig rig = {0};
     begin(&rig);
-    rig_delete(&rig, room, 2, 2);
-    drop(&rig, "ann", 2);
-    apply(&rig, (struct command){COMMAND_FORGET, .forget = {channel_of(room), UINT64_MAX, .has_more_users = true}});
-    drop(&rig, "ann", 2);
+    rig_delete(&rig, room, BOBS_SEQ, BOBS_SEQ);
+    drop(&rig, "ann", LAST_SEQ);
+
+    /* An unfinished FORGET takes the name from the records, so a search by the name no longer finds them. */
+    apply(&rig, (struct command){COMMAND_FORGET,
+                                 .forget = {channel_of(room), .planned_at = UINT64_MAX, .has_more_users = true}});
+    drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), IDLE);
 
     drop_and_purge_records(&rig);
-    drop(&rig, "ann", 2);
+    drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), NONE);
     end(&rig);
 }
@@ -226,42 +239,58 @@ START_TEST(a_message_after_the_plan_prevents_the_mark)
 {
     struct rig rig = {0};
     begin(&rig);
+
     send_as(&rig, "ann");
-    drop(&rig, "ann", 2);
+    drop(&rig, "ann", LAST_SEQ);
+
+    ck_assert_int_eq(state_of(&rig, "ann"), ACTIVE);
+    end(&rig);
+}
+END_TEST
+
+START_TEST(too_many_messages_after_the_plan_prevent_the_mark)
+{
+    /* Another user sends one message more than a command reads. */
+    struct rig rig = {0};
+    begin(&rig);
+    uint64_t planned_seq = send_and_delete(&rig, "ann");
+    rig_fill(&rig, room, SENDERS_TAIL_MAX + 1);
+
+    drop(&rig, "ann", planned_seq);
     ck_assert_int_eq(state_of(&rig, "ann"), ACTIVE);
 
-    /* So do more messages than a command reads, whoever has sent them. */
-    rig_delete(&rig, room, 3, 3);
-    rig_fill(&rig, room, SENDERS_TAIL_MAX + 1);
-    drop(&rig, "ann", 3);
-    ck_assert_int_eq(state_of(&rig, "ann"), ACTIVE);
-    drop(&rig, "ann", 4);
+    drop(&rig, "ann", planned_seq + 1);
     ck_assert_int_eq(state_of(&rig, "ann"), IDLE);
     end(&rig);
 }
 END_TEST
 
-/* The bits of a round say after which steps the open batch is written, which decides what the caches have. */
 START_TEST(a_message_clears_the_mark)
 {
-    for (unsigned round = 0; round < 16; round++) {
+    /* Each of these changes what the caches have, so all combinations are tried. */
+    enum { BOB_SENDS_LAST = 1, FLUSH_AFTER_MARK = 2, REFUSED_SEND = 4, FLUSH_BEFORE_SEND = 8, COMBINATIONS = 16 };
+    enum { WRONG_SEQ = 7 };
+
+    for (unsigned with = 0; with < COMBINATIONS; with++) {
         struct rig rig = {0};
         rig_open_memory(&rig);
         ck_assert_uint_eq(rig_append(&rig, room, message_from("text", "ann", "first")).seq, 1);
         uint64_t id = id_of(&rig, "ann");
-        send_as(&rig, round & 1 ? "bob" : "ann");
-        rig_delete(&rig, room, 1, 2);
-        drop(&rig, "ann", 2);
-        if (round & 2)
+        uint64_t last_seq = send_as(&rig, with & BOB_SENDS_LAST ? "bob" : "ann");
+        rig_delete(&rig, room, 1, last_seq);
+        drop(&rig, "ann", last_seq);
+        if (with & FLUSH_AFTER_MARK)
             rig_flush(&rig);
 
         /* A refused message looks the row up, and leaves it idle. */
-        if (round & 4)
-            ck_assert(rig_append_expecting(&rig, room, message_from("text", "ann", NULL), 7).err != OK);
-        if (round & 8)
+        if (with & REFUSED_SEND)
+            ck_assert_int_eq(rig_append_expecting(&rig, room, message_from("text", "ann", NULL), WRONG_SEQ).err,
+                             ERR_SEQ_MISMATCH);
+        if (with & FLUSH_BEFORE_SEND)
             rig_flush(&rig);
 
         send_as(&rig, "ann");
+
         ck_assert_int_eq(state_of(&rig, "ann"), ACTIVE);
         ck_assert_uint_eq(id_of(&rig, "ann"), id);
         end(&rig);
@@ -273,11 +302,13 @@ START_TEST(a_message_after_the_removal_writes_a_new_row)
 {
     struct rig rig = {0};
     begin(&rig);
-    drop(&rig, "ann", 2);
+    drop(&rig, "ann", LAST_SEQ);
     drop_and_purge_records(&rig);
-    drop(&rig, "ann", 2);
-    ck_assert_uint_eq(send_as(&rig, "ann"), 3);
-    ck_assert_uint_eq(row_of(&rig, room, "ann").first_seq, 3);
+    drop(&rig, "ann", LAST_SEQ);
+
+    ck_assert_uint_eq(send_as(&rig, "ann"), LAST_SEQ + 1);
+
+    ck_assert_uint_eq(row_of(&rig, room, "ann").first_seq, LAST_SEQ + 1);
     end(&rig);
 }
 END_TEST
@@ -285,17 +316,27 @@ END_TEST
 START_TEST(a_hold_keeps_the_row)
 {
     struct rig rig = {0};
+    uint64_t revision = 0;
     begin(&rig);
     drop_and_purge_records(&rig);
-    for (uint64_t round = 0; round < 2; round++) {
-        set_hold(&rig, 2 * round + 1, true);
-        ck_assert_uint_eq(sweep(&rig, 10).names, 0);
-        drop(&rig, "ann", 2);
-        ck_assert_int_eq(state_of(&rig, "ann"), round == 0 ? ACTIVE : IDLE);
 
-        set_hold(&rig, 2 * round + 2, false);
-        ck_assert_uint_eq(sweep(&rig, 10).names, 1);
-    }
+    /* A hold prevents the mark: the sweep plans none, and a command has no effect. */
+    set_hold(&rig, ++revision, PLACED);
+    ck_assert_uint_eq(sweep(&rig, WINDOW).names, 0);
+    drop(&rig, "ann", LAST_SEQ);
+    ck_assert_int_eq(state_of(&rig, "ann"), ACTIVE);
+
+    set_hold(&rig, ++revision, LIFTED);
+    ck_assert_uint_eq(sweep(&rig, WINDOW).names, 1);
+
+    /* In the same way, it prevents the removal of a marked row. */
+    set_hold(&rig, ++revision, PLACED);
+    ck_assert_uint_eq(sweep(&rig, WINDOW).names, 0);
+    drop(&rig, "ann", LAST_SEQ);
+    ck_assert_int_eq(state_of(&rig, "ann"), IDLE);
+
+    set_hold(&rig, ++revision, LIFTED);
+    ck_assert_uint_eq(sweep(&rig, WINDOW).names, 1);
     ck_assert_int_eq(state_of(&rig, "ann"), NONE);
     end(&rig);
 }
@@ -303,11 +344,14 @@ END_TEST
 
 START_TEST(a_name_in_the_channel_id_keeps_the_row)
 {
+    /* The name "oo" is a part of "room". */
     struct rig rig = {0};
     rig_open_memory(&rig);
-    rig_delete(&rig, room, send_as(&rig, "oo"), 1);
-    ck_assert_uint_eq(sweep(&rig, 10).names, 0);
-    drop(&rig, "oo", 1);
+    uint64_t seq = send_and_delete(&rig, "oo");
+
+    ck_assert_uint_eq(sweep(&rig, WINDOW).names, 0);
+    drop(&rig, "oo", seq);
+
     ck_assert_int_eq(state_of(&rig, "oo"), ACTIVE);
     end(&rig);
 }
@@ -315,33 +359,42 @@ END_TEST
 
 /* ---- deltas ----------------------------------------------------------------------------------- */
 
+/* Brings the follower up to date, and compares all rows. */
+static void send_delta(struct pair *pair, uint64_t base)
+{
+    rig_flush(&pair->leader);
+    pair_transfer(pair, room_slot(), MSG_INSTALL_DELTA, base, /* max_rows */ 2);
+}
+
 START_TEST(a_delta_has_marks_and_removals)
 {
+    /* Both replicas have four senders, of whom Ann and Bob have no message left. */
+    static const char *const users[] = {"ann", "bob", "cay", "dan"};
     struct pair pair;
     struct rig *leader = &pair.leader;
-    uint32_t slot = room_slot();
-    pair_open(&pair, 1, false);
-    static const char *const users[] = {"ann", "bob", "cay", "dan"};
+    pair_open(&pair, /* seed */ 1, /* rocks */ false);
     for (size_t i = 0; i < ARRAY_LEN(users); i++)
-        pair_append(&pair, room, message_from("text", users[i], NULL), true);
-    pair_delete_one(&pair, room, 1, 2, true);
+        pair_append(&pair, room, message_from("text", users[i], NULL), /* both */ true);
+    pair_delete_one(&pair, room, ANNS_SEQ, BOBS_SEQ, /* both */ true);
     rig_flush(&pair.follower);
 
-    /* Each round makes one kind of change, so that no other one hides it. */
-    for (int round = 0; round < 3; round++) {
-        uint64_t base = leader->index[slot];
-        if (round == 0) {
-            ck_assert_uint_eq(sweep(leader, 10).names, 2);
-        } else if (round == 1) {
-            send_as(leader, "bob");
-            raise_floor(leader, base, 0);
-            prove(leader, base);
-        } else {
-            ck_assert_uint_eq(sweep(leader, 10).names, 1);
-        }
-        rig_flush(leader);
-        pair_transfer(&pair, slot, MSG_INSTALL_DELTA, base, 2);
-    }
+    /* Each delta has one kind of change, so that no other one hides it. First both rows are marked. */
+    uint64_t base = leader->index[room_slot()];
+    ck_assert_uint_eq(sweep(leader, WINDOW).names, 2);
+    send_delta(&pair, base);
+
+    /* Bob returns. */
+    base = leader->index[room_slot()];
+    send_as(leader, "bob");
+    raise_floor(leader, base, KEEPS_NONE);
+    prove(leader, base);
+    send_delta(&pair, base);
+
+    /* Ann's row is removed. */
+    base = leader->index[room_slot()];
+    ck_assert_uint_eq(sweep(leader, WINDOW).names, 1);
+    send_delta(&pair, base);
+
     ck_assert_int_eq(state_of(&pair.follower, "ann"), NONE);
     ck_assert_int_eq(state_of(&pair.follower, "bob"), ACTIVE);
     pair_close(&pair);
@@ -350,32 +403,38 @@ END_TEST
 
 /* ---- the sweep -------------------------------------------------------------------------------- */
 
+static void erase(struct rig *rig, const char *user)
+{
+    struct command job = {COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_BEGIN, .job = bytes_of_string("job"),
+                                                             .selection.from_uid = bytes_of_string(user)}};
+    apply(rig, job);
+    job.delete_job.step = DELETE_JOB_END;
+    apply(rig, job);
+}
+
 START_TEST(a_repeated_step_leaves_out_who_is_erased_or_back)
 {
     struct rig rig = {0};
     begin(&rig);
-    send_as(&rig, "cay");
-    rig_delete(&rig, room, 2, 3);
+    uint64_t cays_seq = send_as(&rig, "cay");
+    rig_delete(&rig, room, BOBS_SEQ, cays_seq);
     rig_flush(&rig);
 
-    struct msg_sweep *steps = msg_sweep_new(rig.msg, room_slot(), 10);
+    /* A step names Ann, Bob and Cay. Its command is lost. */
+    struct msg_sweep *steps = msg_sweep_new(rig.msg, room_slot(), WINDOW);
     struct msg_swept step = {0};
     while (step.command.users_count == 0)
         ck_assert_ok(msg_sweep_step(steps, &step, why));
     ck_assert_uint_eq(step.command.users_count, 3);
 
-    struct command job = {COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_BEGIN, bytes_of_string("job"),
-                                                             .selection.from_uid = bytes_of_string("ann")}};
-    apply(&rig, job);
-    job.delete_job.step = DELETE_JOB_END;
-    apply(&rig, job);
-    send_as(&rig, "bob");
+    erase(&rig, "ann");
+    uint64_t last_seq = send_as(&rig, "bob");
     rig_flush(&rig);
-
     ck_assert_ok(msg_sweep_step(steps, &step, why));
+
     ck_assert_uint_eq(step.command.users_count, 1);
-    ck_assert(bytes_is_equal(step.command.users[0], bytes_of_string("cay")));
-    ck_assert_uint_eq(step.command.through_seq, 4);
+    ck_assert_str_eq(rig_text(&rig, step.command.users[0]), "cay");
+    ck_assert_uint_eq(step.command.through_seq, last_seq);
     ck_assert_uint_eq(step.applied_index, rig.index[room_slot()]);
     msg_sweep_free(steps);
     end(&rig);
@@ -384,63 +443,86 @@ END_TEST
 
 START_TEST(a_damaged_message_keeps_all_senders_of_its_channel)
 {
+    /* Ann has a message again, in the row after Bob's. Only that message shows that she is still there. */
+    enum { ANNS_ROW = 1, ANY_BIT = 13, LATER_MESSAGES = 3 };
     struct rig rig = {0};
     begin(&rig);
-    send_as(&rig, "ann");
-    rig_fill(&rig, room, 3);
-    rig_delete(&rig, room, 6, 6);
+    uint64_t last_seq = send_as(&rig, "ann") + LATER_MESSAGES;
+    rig_fill(&rig, room, LATER_MESSAGES);
+    rig_delete(&rig, room, last_seq, last_seq);
     rig_sync(&rig);
+    ck_assert(memdisk_flip(rig.disk, STORE_MESSAGES, ANNS_ROW, ANY_BIT));
 
-    ck_assert(memdisk_flip(rig.disk, STORE_MESSAGES, 1, 13)); /* ann's second message */
-    struct swept swept = sweep(&rig, 10);
+    struct swept swept = sweep(&rig, WINDOW);
+
     ck_assert(swept.has_damage);
     ck_assert_uint_eq(swept.names, 0);
     rig_close(&rig);
 }
 END_TEST
 
-/* Writes the name of the next channel that is in the slot of `room`. */
-static void next_channel(uint32_t *number, char ret[static 16])
+enum { CHANNELS = 7, USERS = 30 };
+
+struct crowd {
+    const char *channels[CHANNELS];
+    bool has_sent[CHANNELS][USERS], has_message[CHANNELS][USERS];
+};
+
+/* Random users write in random channels. The higher the number of a channel, the more of its messages are deleted. */
+static struct crowd send_at_random(struct rig *rig, uint64_t seed)
 {
-    do
-        (void)snprintf(ret, 16, "c%u", (*number)++);
-    while (rig_slot(channel_of(ret)) != room_slot());
+    enum { SENDS = 400 };
+    struct crowd crowd = {0};
+    struct rng rng = rng_of(seed);
+    for (uint32_t c = 0, number = 0; c < CHANNELS; c++)
+        crowd.channels[c] = rig_next_channel(rig, room_slot(), "c", &number);
+
+    for (int i = 0; i < SENDS; i++) {
+        uint64_t c = rng_below(&rng, CHANNELS), u = rng_below(&rng, USERS);
+        char user[16];
+        (void)snprintf(user, sizeof(user), "u%u", (unsigned)u);
+        uint64_t seq = rig_append(rig, crowd.channels[c], message_from("text", user, NULL)).seq;
+        crowd.has_sent[c][u] = true;
+
+        if (rng_below(&rng, CHANNELS - 1) < c)
+            rig_delete(rig, crowd.channels[c], seq, seq);
+        else
+            crowd.has_message[c][u] = true;
+    }
+    return crowd;
+}
+
+/* Checks the row of each user in each channel. Those whose messages are all deleted must have the state `departed`. */
+static void assert_departed_are(struct rig *rig, const struct crowd *crowd, enum row_state departed)
+{
+    for (uint32_t c = 0; c < CHANNELS; c++) {
+        for (uint32_t u = 0; u < USERS; u++) {
+            char user[16];
+            (void)snprintf(user, sizeof(user), "u%u", u);
+            enum row_state expected = crowd->has_sent[c][u] ? departed : NONE;
+            if (crowd->has_message[c][u])
+                expected = ACTIVE;
+            ck_assert_int_eq(state_in(rig, crowd->channels[c], user), expected);
+        }
+    }
 }
 
 START_TEST(a_sweep_finds_exactly_the_departed_with_any_window)
 {
-    enum { CHANNELS = 7, USERS = 30, SENDS = 400 };
-    static const uint32_t windows[] = {1, 2, 7, 30, 1000};
-    for (size_t w = 0; w < ARRAY_LEN(windows); w++) {
+    static const uint32_t windows[] = {1, 2, CHANNELS, USERS, 1000};
+    for (size_t i = 0; i < ARRAY_LEN(windows); i++) {
         struct rig rig = {0};
-        struct rng rng = rng_of(w);
-        char channels[CHANNELS][16], user[16];
-        enum row_state want[CHANNELS][USERS] = {0};
         rig_open_memory(&rig);
-        for (uint32_t c = 0, number = 0; c < CHANNELS; c++)
-            next_channel(&number, channels[c]);
-
-        /* The higher the number of a channel, the more of its messages are deleted. */
-        for (int i = 0; i < SENDS; i++) {
-            uint64_t c = rng_below(&rng, CHANNELS), u = rng_below(&rng, USERS);
-            (void)snprintf(user, sizeof(user), "u%u", (unsigned)u);
-            uint64_t seq = rig_append(&rig, channels[c], message_from("text", user, NULL)).seq;
-            bool is_deleted = rng_below(&rng, CHANNELS - 1) < c;
-            if (is_deleted)
-                rig_delete(&rig, channels[c], seq, seq);
-            want[c][u] = is_deleted && want[c][u] != ACTIVE ? IDLE : ACTIVE;
-        }
-
+        const struct crowd crowd = send_at_random(&rig, /* seed */ i);
         drop_and_purge_records(&rig);
-        for (int round = 0; round < 2; round++) {
-            sweep(&rig, windows[w]);
-            for (uint32_t i = 0; i < CHANNELS * USERS; i++) {
-                enum row_state state = want[i / USERS][i % USERS];
-                (void)snprintf(user, sizeof(user), "u%u", i % USERS);
-                ck_assert_int_eq(state_in(&rig, channels[i / USERS], user), state == IDLE && round > 0 ? NONE : state);
-            }
-        }
-        ck_assert_uint_eq(sweep(&rig, windows[w]).names, 0);
+
+        sweep(&rig, windows[i]);
+        assert_departed_are(&rig, &crowd, IDLE);
+
+        sweep(&rig, windows[i]);
+        assert_departed_are(&rig, &crowd, NONE);
+
+        ck_assert_uint_eq(sweep(&rig, windows[i]).names, 0);
         end(&rig);
     }
 }
@@ -458,31 +540,35 @@ static void fill_from(struct rig *rig, const char *channel, uint32_t count, uint
             (void)snprintf(names[i], sizeof(names[i]), "user-%u", first + (done + i) % users);
             messages[i] = message_from("text", names[i], NULL);
         }
-        msg_result_free(rig_append_batch(rig, channel, messages, batch, 0));
+        msg_result_free(rig_append_batch(rig, channel, messages, batch, /* flags */ 0));
     }
 }
 
 /* SWEEP_SENDERS=100000 gives a slot with a million user rows, and a room with a million messages. */
 START_TEST(a_large_slot_is_swept_in_steps)
 {
+    enum { USUAL_DEPARTED = 2000, REGULARS = 100, ROWS_PER_DEPARTED = 10 };
     const char *wanted = getenv("SWEEP_SENDERS");
-    const uint32_t departed = wanted == NULL ? 2000 : (uint32_t)strtoul(wanted, NULL, 10);
+    const uint32_t departed = wanted == NULL ? USUAL_DEPARTED : (uint32_t)strtoul(wanted, NULL, 10);
+    const uint32_t rows = ROWS_PER_DEPARTED * departed;
     struct rig rig = {0};
     rig_open_rocks(&rig);
-    fill_from(&rig, room, departed, 0, departed);
-    fill_from(&rig, room, 10 * departed, departed, 100);
-    rig_delete(&rig, room, 1, departed + 100);
-    for (uint32_t i = 0, number = 0; i < 9 * departed / 100; i++) {
-        char channel[16];
-        next_channel(&number, channel);
-        fill_from(&rig, channel, 100, i, 100);
-    }
+
+    /* Many users write once in the room, and a few regulars very often. The first message of each is deleted. */
+    fill_from(&rig, room, departed, /* first */ 0, /* users */ departed);
+    fill_from(&rig, room, rows, /* first */ departed, REGULARS);
+    rig_delete(&rig, room, 1, departed + REGULARS);
+
+    /* The other user rows are in small channels without deletes. */
+    for (uint32_t i = 0, number = 0; i < (rows - departed) / REGULARS; i++)
+        fill_from(&rig, rig_next_channel(&rig, room_slot(), "c", &number), REGULARS, /* first */ i, REGULARS);
     drop_and_purge_records(&rig);
 
+    /* The first sweep marks the rows, and the second removes them. */
     for (int round = 0; round < 2; round++) {
         clock_t began = clock();
-        struct swept swept = sweep(&rig, departed / 2);
-        printf("a sweep of %u user rows: %u steps, %.2f s of processor time\n", 10 * departed, swept.steps,
+        struct swept swept = sweep(&rig, /* window */ departed / 2);
+        printf("a sweep of %u user rows: %u steps, %.2f s of processor time\n", rows, swept.steps,
                (double)(clock() - began) / CLOCKS_PER_SEC);
         ck_assert_uint_eq(swept.names, departed);
     }
@@ -495,8 +581,8 @@ Suite *suite_senders(void)
 {
     return UNIT_SUITE("senders", 300, a_row_is_marked_and_then_removed, a_row_waits_until_its_deletes_are_dropped,
                       a_row_waits_until_its_deletes_are_purged, a_row_waits_for_records_without_a_name,
-                      a_message_after_the_plan_prevents_the_mark, a_message_clears_the_mark,
-                      a_message_after_the_removal_writes_a_new_row, a_hold_keeps_the_row,
+                      a_message_after_the_plan_prevents_the_mark, too_many_messages_after_the_plan_prevent_the_mark,
+                      a_message_clears_the_mark, a_message_after_the_removal_writes_a_new_row, a_hold_keeps_the_row,
                       a_name_in_the_channel_id_keeps_the_row, a_delta_has_marks_and_removals,
                       a_repeated_step_leaves_out_who_is_erased_or_back,
                       a_damaged_message_keeps_all_senders_of_its_channel,
