@@ -25,7 +25,7 @@ struct msg_append_result {
      * - If an atomic batch fails, the messages that caused it have their own error, and the others BATCH_FAILED. A
      *   duplicate of a stored message is OK even then, so check the results of all messages.
      * - SEQ_TAKEN, SEQ_SKIPPED: `seq` is the conflicting seq. TIMESTAMP_TOO_EARLY, TIMESTAMP_IN_FUTURE: timestamp_ms is
-     *   the violated bound. With these four errors, `deleted` means that the message may have been deleted before.
+     *   the violated bound. With the first two, `deleted` means that the message may have been deleted before.
      * - For an imported hole (apply/original.c), and for a deleted message that was recognized by its seq, only `seq`
      *   and the flags are set.
      * - An imported message at or before the channel's import position is a duplicate with seq 0.

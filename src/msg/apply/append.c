@@ -374,9 +374,7 @@ static enum err check_original(const struct entry *entry, const struct append_pl
     bool may_be_raised = original->seq == 0 && original->import_position.count != 0;
     uint64_t earliest_ms = may_be_raised ? 0 : last_ms;
 
-    if (found->result.err != OK) /* look_up_all has already refused it */
-        *result = found->result;
-    else if (!continues_channel(part, original, found))
+    if (!continues_channel(part, original, found))
         result->err = ERR_SEQ_MISMATCH;
     else
         original_check_time(original, earliest_ms, entry->command->time_ms, result);

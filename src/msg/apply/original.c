@@ -204,27 +204,6 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
     return OK;
 }
 
-/* Checks an imported message that has an original time, but no seq or import position. Refuses it in *ret, which must
- * be zero, if both of these hold:
- * - It may be a copy of a message that was deleted or edited here.
- * - It is older than the channel's last message (ERR_TIMESTAMP_TOO_EARLY).
- * append.c would refuse it for the second reason alone. This function adds ret->deleted, to report the first. */
-static void refuse_if_old_copy(const struct head *head, const struct command_original *original,
-                               struct msg_append_result *ret)
-{
-    const struct row_channel *row = &head->row;
-    if (row->deleted_count == 0 && row->edited_count == 0)
-        return;
-    /* Every delete and edit writes the channel row, with the time of the channel's last message at that moment. So a
-     * message with a later time was neither deleted nor edited. That is not certain if the channel has skipped seqs:
-     * they may once have had messages of any time. */
-    if (original->timestamp_ms > row->last_timestamp_ms && row->skipped.len == 0)
-        return;
-
-    if (original_check_time(original, head->last_timestamp_ms, /* now_ms: no limit */ UINT64_MAX, ret) != OK)
-        ret->deleted = true;
-}
-
 enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq_base,
                           const struct message_body *message, const struct command_original *original,
                           struct original_found *ret, struct why *why)
@@ -235,11 +214,8 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
 
     /* A message from another system has no original seq, so there is no stored message to compare it with. The caller
      * recognizes duplicates by their import position. */
-    if (seq == 0) {
-        if (original->import_position.count == 0)
-            refuse_if_old_copy(head, original, &ret->result);
+    if (seq == 0)
         return OK;
-    }
 
     /* Refuse a seq that the channel has skipped:
      * - A new channel (last_seq 0) skips all seqs up to seq_base.
