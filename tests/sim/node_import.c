@@ -130,8 +130,5 @@ bool witness_refuses_original(const struct witness_channel *channel, const struc
     else if (original->import_position.count == 0 && original->timestamp_ms != 0 &&
              original->timestamp_ms < channel->last_timestamp_ms)
         ret->err = ERR_TIMESTAMP_TOO_EARLY;
-    /* After the time has gone back, a timestamp can be both too early and in the future. Either error is right. */
-    if (ret->err == ERR_TIMESTAMP_IN_FUTURE && original->timestamp_ms < channel->last_timestamp_ms)
-        ret->timestamp_ms = channel->last_timestamp_ms;
     return ret->err != OK;
 }

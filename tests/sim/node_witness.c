@@ -631,8 +631,6 @@ void witness_page(struct witness *witness, node_id node, slot_id slot, struct ch
 
 static bool append_fits(const struct msg_append_result *want, const struct msg_append_result *got)
 {
-    if (want->err == ERR_TIMESTAMP_IN_FUTURE && got->err == ERR_TIMESTAMP_TOO_EARLY)
-        return want->timestamp_ms != 0; /* see witness_refuses_original */
     return want->err == got->err &&
            (want->err != OK ||
             (want->seq == got->seq && want->message_id == got->message_id && want->timestamp_ms == got->timestamp_ms &&
