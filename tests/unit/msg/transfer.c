@@ -8,12 +8,15 @@
 #include "base/alloc.h"
 #include "wire/frame.h"
 
+enum { SESSION = 7, TERM = 1 };
+enum { CACHED_CHANNELS = 3 }; /* fewer than a random history has, so that heads are also read from the store */
+
 static const char marker[] = "session 7";
 
 void pair_open(struct pair *pair, uint64_t seed, bool rocks)
 {
     *pair = (struct pair){.rocks = rocks};
-    pair->leader.cache_channels = pair->follower.cache_channels = 3;
+    pair->leader.cache_channels = pair->follower.cache_channels = CACHED_CHANNELS;
     if (rocks) {
         rig_open_rocks(&pair->leader);
         rig_open_rocks(&pair->follower);
@@ -21,6 +24,7 @@ void pair_open(struct pair *pair, uint64_t seed, bool rocks)
         rig_open_memory(&pair->leader);
         rig_open_memory(&pair->follower);
     }
+
     model_init(&pair->model);
     pair->history = (struct history){.rng = rng_of(seed), .time_ms = 100000};
     arena_init(&pair->history.arena);
@@ -53,9 +57,12 @@ void pair_run(struct pair *pair, uint32_t operations, bool both)
         struct msg_result *result = apply_both(pair, slot, &command, both);
         model_apply(&pair->model, slot, pair->leader.index[slot], &command, result);
         msg_result_free(result);
+
+        /* The two write different batches, which must not change their rows. */
         if (rng_below(&pair->history.rng, 10) == 0)
             rig_flush(&pair->leader);
     }
+
     rig_flush(&pair->leader);
     rig_flush(&pair->follower);
 }
@@ -63,7 +70,7 @@ void pair_run(struct pair *pair, uint32_t operations, bool both)
 void pair_apply(struct pair *pair, uint32_t slot, const struct command *command, bool both)
 {
     struct command timed = *command;
-    timed.time_ms = pair->history.time_ms += 10;
+    timed.time_ms = pair->history.time_ms += PAIR_COMMAND_GAP_MS;
     msg_result_free(apply_both(pair, slot, &timed, both));
 }
 
@@ -107,18 +114,21 @@ void pair_delete_one(struct pair *pair, const char *channel, uint64_t start, uin
 }
 
 /* ---- stored rows --------------------------------------------------------------------------------- */
+/* Shows the first bytes, the length, and a hash of all bytes. */
 static void dump_bytes(struct buf *ret, struct bytes bytes)
 {
+    enum { SHOWN_BYTES = 40 };
     static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < bytes.len && i < 40; i++)
+    for (size_t i = 0; i < bytes.len && i < SHOWN_BYTES; i++)
         buf_append(ret, (char[]){digits[bytes.data[i] >> 4], digits[bytes.data[i] & 15]}, 2);
-    struct hash128 hash = hash128_of(bytes, 1);
+    struct hash128 hash = hash128_of(bytes, /* seed */ 1);
     buf_printf(ret, "/%zu/%016" PRIx64 " ", bytes.len, hash.low);
 }
 
 static void dump_index(struct rig *rig, uint32_t slot, struct buf *ret)
 {
-    struct store_iter *channels = store_iter_channels(rig->store, NULL, slot, -1, BYTES_NONE, (struct channel){0});
+    struct store_iter *channels =
+        store_iter_channels(rig->store, NULL, slot, CHANNEL_TYPE_ANY, BYTES_NONE, (struct channel){0});
     while (store_iter_next(channels)) {
         struct channel channel = store_iter_channel(channels);
         struct store_iter *records = store_iter_delete_log(rig->store, NULL, slot, &channel, 0, UINT64_MAX);
@@ -131,6 +141,19 @@ static void dump_index(struct rig *rig, uint32_t slot, struct buf *ret)
     ck_assert_int_eq(store_iter_done(channels), OK);
 }
 
+/* Returns whether the slot has this value. *ret borrows from *value, and is empty if there is none. */
+static bool read_value(struct rig *rig, uint32_t slot, enum store_slot_key key, struct store_value *value,
+                       struct bytes *ret)
+{
+    enum err err = store_get_slot_value(rig->store, NULL, slot, key, value, ret);
+    if (err == ERR_NOT_FOUND) {
+        *ret = BYTES_NONE;
+        return false;
+    }
+    ck_assert_int_eq(err, OK);
+    return true;
+}
+
 void state_dump(struct rig *rig, uint32_t slot, struct buf *ret)
 {
     static const enum store_family families[] = {STORE_MESSAGES, STORE_CHANNELS, STORE_DELETED, STORE_DELETE_LOG,
@@ -141,7 +164,8 @@ void state_dump(struct rig *rig, uint32_t slot, struct buf *ret)
                                                STORE_SLOT_NAME_KEY,  STORE_SLOT_SENDERS_DROPPED};
     rig_flush(rig);
     rig_dump(rig, slot, ret);
-    for (size_t i = 0; i < sizeof(families) / sizeof(families[0]); i++) {
+
+    for (size_t i = 0; i < ARRAY_LEN(families); i++) {
         struct store_raw_range range = {.family = families[i], .slot = slot};
         struct store_raw *raw = store_raw_open(rig->store, NULL, &range);
         while (store_raw_next(raw)) {
@@ -152,17 +176,18 @@ void state_dump(struct rig *rig, uint32_t slot, struct buf *ret)
         }
         ck_assert_int_eq(store_raw_done(raw), OK);
     }
+
     struct store_value value;
     store_value_init(&value);
-    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         struct bytes bytes;
-        enum err err = store_get_slot_value(rig->store, NULL, slot, keys[i], &value, &bytes);
-        ck_assert(err == OK || err == ERR_NOT_FOUND);
+        read_value(rig, slot, keys[i], &value, &bytes);
         buf_printf(ret, "value %d ", (int)keys[i]);
-        dump_bytes(ret, err == OK ? bytes : BYTES_NONE);
+        dump_bytes(ret, bytes);
         buf_append_string(ret, "\n");
     }
     store_value_done(&value);
+
     dump_index(rig, slot, ret);
 }
 
@@ -174,6 +199,7 @@ void pair_compare(struct pair *pair, uint32_t slot)
     ck_assert_str_eq(buf_string(&want), buf_string(&got));
     buf_done(&want);
     buf_done(&got);
+
     struct hash128 digest = rig_check(&pair->leader, slot);
     ck_assert(hash128_is_equal(digest, rig_check(&pair->follower, slot)));
 }
@@ -182,7 +208,7 @@ void rig_sync(struct rig *rig)
 {
     struct store_batch *batch = store_batch_new(rig->store);
     rig_flush(rig);
-    ck_assert_ok(store_write(rig->store, batch, true, why));
+    ck_assert_ok(store_write(rig->store, batch, /* sync */ true, why));
     store_batch_free(batch);
 }
 
@@ -191,10 +217,9 @@ bool rig_has_value(struct rig *rig, uint32_t slot, enum store_slot_key key)
     struct store_value value;
     struct bytes bytes;
     store_value_init(&value);
-    enum err err = store_get_slot_value(rig->store, NULL, slot, key, &value, &bytes);
-    ck_assert(err == OK || err == ERR_NOT_FOUND);
+    bool has_value = read_value(rig, slot, key, &value, &bytes);
     store_value_done(&value);
-    return err == OK;
+    return has_value;
 }
 
 /* ---- catch-ups -------------------------------------------------------------------------------------- */
@@ -205,6 +230,7 @@ void transfer_begin(struct transfer *transfer, struct pair *pair, uint32_t slot,
     rig_flush(transfer->from);
     ck_assert_ok(msg_install_sender_open(transfer->from->msg, slot, &transfer->sender, why));
     ck_assert_ok(msg_install_sender_start(transfer->sender, kind, base, why));
+
     struct msg_install_sender_info info;
     msg_install_sender_info(transfer->sender, &info);
     struct msg_sink_options options = {.slot = slot,
@@ -216,7 +242,7 @@ void transfer_begin(struct transfer *transfer, struct pair *pair, uint32_t slot,
     if (kind == MSG_INSTALL_DELTA) /* it needs the rows up to its base */
         ck_assert_ok(store_flush(transfer->to->store, why));
     ck_assert_ok(msg_sink_begin(transfer->to->msg, &options, batch, &transfer->sink, why));
-    ck_assert_ok(store_write(transfer->to->store, batch, true, why));
+    ck_assert_ok(store_write(transfer->to->store, batch, /* sync */ true, why));
     store_batch_free(batch);
 }
 
@@ -225,10 +251,13 @@ void transfer_make(struct transfer *transfer, struct chunk *ret)
     struct msg_sink_info info;
     struct chunk_out out;
     msg_sink_info(transfer->sink, &info);
-    chunk_out_init(&out, transfer->slot, 7, 1, info.next_number);
+    chunk_out_init(&out, transfer->slot, SESSION, TERM, info.next_number);
     ck_assert_ok(msg_install_sender_next(transfer->sender, info.cursor, transfer->max_rows, transfer->max_bytes, &out,
                                          &transfer->cursor, &transfer->done, why));
-    ck_assert(transfer->done || !chunk_out_is_empty(&out));
+    if (!transfer->done)
+        ck_assert(!chunk_out_is_empty(&out));
+
+    /* The chunk is encoded and decoded, as between two nodes. */
     buf_clear(&transfer->frame);
     chunk_out_end(&out, buf_bytes(&transfer->cursor), &transfer->frame);
     chunk_out_done(&out);
@@ -236,7 +265,8 @@ void transfer_make(struct transfer *transfer, struct chunk *ret)
     transfer->bytes += transfer->frame.len;
     ck_assert_ok(chunk_decode(
         bytes_of(transfer->frame.data + FRAME_HEADER_BYTES, transfer->frame.len - FRAME_HEADER_BYTES), ret, why));
-    ck_assert_uint_le(ret->rows.count, transfer->max_rows != 0 ? transfer->max_rows : UINT32_MAX);
+    if (transfer->max_rows != DEFAULT_CHUNK_LIMIT)
+        ck_assert_uint_le(ret->rows.count, transfer->max_rows);
 }
 
 void transfer_step(struct transfer *transfer)
@@ -277,10 +307,11 @@ void transfer_finish(struct transfer *transfer)
     transfer_end_of(transfer, &end);
     struct store_batch *batch = store_batch_new(transfer->to->store);
     ck_assert_ok(msg_sink_finish(transfer->sink, &end, batch, why));
-    ck_assert_ok(store_write(transfer->to->store, batch, true, why));
+    ck_assert_ok(store_write(transfer->to->store, batch, /* sync */ true, why));
     store_batch_free(batch);
     transfer->to->index[transfer->slot] = end.target.index;
     transfer_drop(transfer);
+
     ck_assert(!rig_has_value(transfer->to, transfer->slot, STORE_SLOT_INSTALLING));
     ck_assert(!rig_has_value(transfer->to, transfer->slot, STORE_SLOT_SINK));
 }

@@ -8,6 +8,15 @@
 #include "msg/install.h"
 #include "store/raw.h"
 
+/* Names for the arguments `rocks`, `both`, `base`, `max_rows` and `keep` of the functions below. */
+enum { STORES_IN_MEMORY = false, STORES_ON_ROCKSDB = true };
+enum { TO_LEADER = false, TO_BOTH = true };
+enum { WITHOUT_BASE = 0 }; /* a full copy has none */
+enum { DEFAULT_CHUNK_LIMIT = 0 };
+enum { LOSE_UNSYNCED = 0 };
+
+enum { PAIR_COMMAND_GAP_MS = 10 }; /* between the times that pair_apply gives to commands */
+
 /* Commands are applied to `leader`, and to `follower` while it is up. */
 struct pair {
     struct rig leader, follower;
@@ -21,7 +30,7 @@ void pair_close(struct pair *pair);
 /* Applies this number of random commands, with `both` also to the follower. Then flushes
  * everything. */
 void pair_run(struct pair *pair, uint32_t operations, bool both);
-/* Applies the same entry to both. Index and time are the leader's. */
+/* Applies a command to the leader, with `both` also to the follower. Index and time are the leader's. */
 void pair_apply(struct pair *pair, uint32_t slot, const struct command *command, bool both);
 void pair_fill(struct pair *pair, const char *channel, uint32_t n, bool both);
 void pair_append(struct pair *pair, const char *channel, struct message_body message, bool both);
