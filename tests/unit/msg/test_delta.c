@@ -11,9 +11,18 @@
 
 Suite *suite_delta(void);
 
+#define ROOM "room"
+
+/* ---- random histories ------------------------------------------------------------------------------ */
+/* How often the runs have met each situation. */
 struct met {
     uint32_t deltas, refused, crashes, repeated, restarted, behind;
 };
+
+static bool one_in(struct rng *rng, uint64_t n)
+{
+    return rng_below(rng, n) == 0;
+}
 
 static uint64_t floor_of(struct rig *rig, uint32_t slot)
 {
@@ -23,71 +32,93 @@ static uint64_t floor_of(struct rig *rig, uint32_t slot)
     return state.floor;
 }
 
-/* Repeats the last chunk, and sends one in the wrong order. */
-static void disturb(struct transfer *transfer, const struct chunk *written)
+static void repeat_and_skip_a_chunk(struct transfer *transfer, const struct chunk *written)
 {
-    struct why why = {0};
-    ck_assert_int_eq(msg_sink_rows(transfer->sink, &written->rows, &why), OK);
-    struct chunk_rows late = written->rows;
-    late.number += 2;
-    ck_assert_int_eq(msg_sink_rows(transfer->sink, &late, &why), ERR_IGNORED);
+    ck_assert_ok(msg_sink_rows(transfer->sink, &written->rows, why));
+
+    struct chunk_rows after_a_gap = written->rows;
+    after_a_gap.number += 2;
+    ck_assert_int_eq(msg_sink_rows(transfer->sink, &after_a_gap, &(struct why){0}), ERR_IGNORED);
 }
 
-static void run_disturbed(struct transfer *transfer, struct rng *rng, bool crashes, struct met *met)
+/* The follower loses none, some or all of the batches since its last sync. */
+static void crash_randomly(struct transfer *transfer, struct rng *rng)
 {
+    if (one_in(rng, 2))
+        rig_sync(transfer->to);
+    uint32_t unsynced = memdisk_unsynced_batches(transfer->to->disk);
+    transfer_crash(transfer, /* keep */ (int64_t)rng_below(rng, unsynced + 1));
+}
+
+static void run_disturbed(struct transfer *transfer, struct rng *rng, struct met *met)
+{
+    bool can_crash = transfer->to->disk != NULL; /* only a disk in memory can */
     while (!transfer->done) {
         struct chunk chunk;
         transfer_make(transfer, &chunk);
         ck_assert_ok(msg_sink_rows(transfer->sink, &chunk.rows, why));
-        if (rng_below(rng, 4) == 0) {
-            disturb(transfer, &chunk);
+
+        if (one_in(rng, 4)) {
+            repeat_and_skip_a_chunk(transfer, &chunk);
             met->repeated++;
         }
-        if (crashes && rng_below(rng, 6) == 0) {
-            if (rng_below(rng, 2) == 0)
-                rig_sync(transfer->to);
-            uint32_t unsynced = memdisk_unsynced_batches(transfer->to->disk);
-            transfer_crash(transfer, (int64_t)rng_below(rng, unsynced + 1));
+        if (can_crash && one_in(rng, 6)) {
+            crash_randomly(transfer, rng);
             met->crashes++;
         }
     }
 }
 
-static void random_delta(struct pair *pair, uint32_t slot, struct rng *rng, struct met *met)
+/* The session ends early, and the leader goes on. */
+static void break_off(struct transfer *transfer, struct pair *pair, struct rng *rng)
 {
+    enum { CHUNKS_MAX = 40, COMMANDS_MAX = 60 };
+    for (uint64_t chunks = rng_below(rng, CHUNKS_MAX); chunks > 0 && !transfer->done; chunks--)
+        transfer_step(transfer);
+    transfer_drop(transfer);
+    pair_run(pair, (uint32_t)rng_below(rng, COMMANDS_MAX), TO_LEADER);
+}
+
+/* The floor has passed the base, so the leader must refuse a delta. */
+static void fall_back_to_full(struct pair *pair, uint32_t slot, uint64_t base, uint32_t max_rows, struct met *met)
+{
+    struct msg_install_sender *sender;
+    ck_assert_ok(msg_install_sender_open(pair->leader.msg, slot, &sender, why));
+    ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, base, &(struct why){0}), ERR_CONFLICT);
+    msg_install_sender_close(sender);
+
+    pair_transfer(pair, slot, MSG_INSTALL_FULL, WITHOUT_BASE, max_rows);
+    met->refused++;
+}
+
+static void catch_up_randomly(struct pair *pair, uint32_t slot, struct rng *rng, struct met *met)
+{
+    enum { CHUNK_ROWS_MAX = 12 };
     uint64_t floor = floor_of(&pair->leader, slot), applied = pair->follower.index[slot];
-    uint32_t max_rows = (uint32_t)rng_between(rng, 1, 12);
+    uint32_t max_rows = (uint32_t)rng_between(rng, 1, CHUNK_ROWS_MAX);
     if (floor > applied) {
-        struct msg_install_sender *sender;
-        struct why why = {0};
-        ck_assert_int_eq(msg_install_sender_open(pair->leader.msg, slot, &sender, &why), OK);
-        ck_assert_int_eq(msg_install_sender_start(sender, MSG_INSTALL_DELTA, applied, &why), ERR_CONFLICT);
-        msg_install_sender_close(sender);
-        pair_transfer(pair, slot, MSG_INSTALL_FULL, 0, max_rows);
-        met->refused++;
+        fall_back_to_full(pair, slot, applied, max_rows, met);
         return;
     }
-    uint64_t base = rng_below(rng, 3) == 0 ? rng_between(rng, floor, applied) : applied;
+
+    /* The follower may have applied more than the leader knows. */
+    uint64_t base = one_in(rng, 3) ? rng_between(rng, floor, applied) : applied;
     met->behind += base < applied;
+
+    /* Each new session has another snapshot, and starts from the beginning. */
     struct transfer transfer;
     transfer_begin(&transfer, pair, slot, MSG_INSTALL_DELTA, base, max_rows);
-    while (rng_below(rng, 3) != 0 && !transfer.done) {
-        /* The session ends early. The next one has another snapshot and starts from the
-         * beginning. */
-        uint64_t steps = rng_below(rng, 40);
-        while (steps-- > 0 && !transfer.done)
-            transfer_step(&transfer);
-        transfer_drop(&transfer);
-        pair_run(pair, (uint32_t)rng_below(rng, 60), false);
+    while (!one_in(rng, 3)) {
+        break_off(&transfer, pair, rng);
         if (floor_of(&pair->leader, slot) > base) {
-            pair_transfer(pair, slot, MSG_INSTALL_FULL, 0, max_rows);
-            met->refused++;
+            fall_back_to_full(pair, slot, base, max_rows, met);
             return;
         }
         transfer_begin(&transfer, pair, slot, MSG_INSTALL_DELTA, base, max_rows);
         met->restarted++;
     }
-    run_disturbed(&transfer, rng, !pair->rocks, met);
+
+    run_disturbed(&transfer, rng, met);
     transfer_finish(&transfer);
     pair_compare(pair, slot);
     met->deltas++;
@@ -95,23 +126,26 @@ static void random_delta(struct pair *pair, uint32_t slot, struct rng *rng, stru
 
 static void run_seed(uint64_t seed, bool rocks, struct met *met)
 {
+    enum { SHARED_COMMANDS_MAX = 400, ABSENCES = 2, MISSED_COMMANDS_MAX = 150, COMMANDS_AFTERWARDS = 60 };
     struct pair pair;
-    struct rng rng = rng_of(seed * 31 + 5);
+    struct rng rng = rng_of(seed * 31 + 5); /* other numbers than those of the history */
     pair_open(&pair, seed, rocks);
-    pair_run(&pair, (uint32_t)rng_between(&rng, 0, 400), true);
-    for (int round = 0; round < 2; round++) {
+    pair_run(&pair, (uint32_t)rng_between(&rng, 0, SHARED_COMMANDS_MAX), TO_BOTH);
+
+    for (int absence = 0; absence < ABSENCES; absence++) {
         rig_sync(&pair.follower);
-        pair_run(&pair, (uint32_t)rng_between(&rng, 1, 150), false);
+        pair_run(&pair, (uint32_t)rng_between(&rng, 1, MISSED_COMMANDS_MAX), TO_LEADER);
         for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
-            random_delta(&pair, slot, &rng, met);
-        /* While a delta was restarted, the leader has continued beyond the state of the other
-         * slot. */
+            catch_up_randomly(&pair, slot, &rng, met);
+
+        /* While the delta of one slot was broken off, the leader has gone on in the other slot too. */
         for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
-            pair_transfer(&pair, slot, MSG_INSTALL_FULL, 0, 0);
+            pair_transfer(&pair, slot, MSG_INSTALL_FULL, WITHOUT_BASE, DEFAULT_CHUNK_LIMIT);
+
         /* The caches include the copied data: the same commands still have the same results. */
-        pair_run(&pair, 60, true);
-        pair_compare(&pair, 0);
-        pair_compare(&pair, 1);
+        pair_run(&pair, COMMANDS_AFTERWARDS, TO_BOTH);
+        for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
+            pair_compare(&pair, slot);
     }
     pair_close(&pair);
 }
@@ -120,8 +154,11 @@ START_TEST(delta_makes_equal_in_memory)
 {
     struct met met = {0};
     uint64_t seeds = unit_rounds(60);
+
     for (uint64_t seed = 1; seed <= seeds; seed++)
-        run_seed(seed, false, &met);
+        run_seed(seed, STORES_IN_MEMORY, &met);
+
+    /* The runs have met each situation often enough. */
     printf("delta: %u deltas, %u went full, %u crashes, %u restarted, %u from behind\n", met.deltas, met.refused,
            met.crashes, met.restarted, met.behind);
     ck_assert_uint_gt(met.deltas, seeds);
@@ -135,14 +172,21 @@ END_TEST
 
 START_TEST(delta_makes_equal_on_rocksdb)
 {
+    enum { FIRST_SEED = 101 }; /* other histories than in memory */
     struct met met = {0};
     uint64_t seeds = unit_rounds(4);
-    for (uint64_t seed = 101; seed <= 100 + seeds; seed++)
-        run_seed(seed, true, &met);
+
+    for (uint64_t seed = FIRST_SEED; seed < FIRST_SEED + seeds; seed++)
+        run_seed(seed, STORES_ON_ROCKSDB, &met);
+
     ck_assert_uint_ge(met.deltas, seeds);
 }
 END_TEST
 
+/* ---- the seq base ---------------------------------------------------------------------------------- */
+enum { SEQ_BASE = 1000 };
+
+/* The channel has the messages from first to last. Those between the seq base and first are deleted. */
 static void assert_seqs(struct rig *rig, const char *name, uint64_t first, uint64_t last)
 {
     struct msg_channel found;
@@ -151,102 +195,128 @@ static void assert_seqs(struct rig *rig, const char *name, uint64_t first, uint6
     ck_assert_uint_eq(found.first_seq, first);
     ck_assert_uint_eq(found.last_seq, last);
     ck_assert_uint_eq(found.message_count, last - first + 1);
-    ck_assert_uint_eq(found.deleted_count, first - 1001);
+    ck_assert_uint_eq(found.deleted_count, first - (SEQ_BASE + 1));
 }
 
-/* Channels begin while the follower is away. No delete record has the seqs that they skip. */
-START_TEST(channels_begin_above_the_seq_base)
+static void miss_a_limit(struct pair *pair, const char *name)
 {
-    struct pair pair;
-    pair_open(&pair, 1, false);
-    uint64_t bases[RIG_SLOTS];
-    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-        rig_set_seq_base(&pair.leader, slot, 1000);
-        rig_flush(&pair.leader);
-        pair_transfer(&pair, slot, MSG_INSTALL_FULL, 0, 0);
-        bases[slot] = pair.leader.index[slot];
-    }
-    struct command limits = {.kind = COMMAND_SET_RETENTION,
-                             .set_retention = {.channel = channel_of("limited"), .max_messages = 9}};
-    pair_apply(&pair, rig_slot(channel_of("limited")), &limits, false);
-    pair_fill(&pair, "limited", 2, false);
-    pair_fill(&pair, "cut", 3, false);
-    pair_delete_one(&pair, "cut", 2, 1001, false);
+    struct command command = {.kind = COMMAND_SET_RETENTION,
+                              .set_retention = {.channel = channel_of(name), .max_messages = 9}};
+    pair_apply(pair, rig_slot(channel_of(name)), &command, TO_LEADER);
+}
+
+static void miss_a_send_that_expects_an_empty_channel(struct pair *pair, const char *name)
+{
     struct message_body message = message_of("first", NULL);
-    struct command_part part = {.channel = channel_of("if-empty"),
+    struct command_part part = {.channel = channel_of(name),
                                 .messages = &message,
                                 .messages_count = 1,
                                 .has_expected_last_seq = true,
                                 .expected_last_seq = 0};
-    pair_apply(&pair, rig_slot(part.channel), &(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}}, false);
-    rig_flush(&pair.leader);
+    struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
+    pair_apply(pair, rig_slot(part.channel), &command, TO_LEADER);
+}
+
+START_TEST(channels_begin_above_the_seq_base)
+{
+    struct pair pair;
+    pair_open(&pair, /* seed */ 1, STORES_IN_MEMORY);
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
+        rig_set_seq_base(&pair.leader, slot, SEQ_BASE);
+        pair_transfer(&pair, slot, MSG_INSTALL_FULL, WITHOUT_BASE, DEFAULT_CHUNK_LIMIT);
+    }
+
+    /* Three channels begin while the follower is away. No delete record has the seqs that they skip. */
+    miss_a_limit(&pair, "limited");
+    pair_fill(&pair, "limited", 2, TO_LEADER);
+    pair_fill(&pair, "cut", 3, TO_LEADER);
+    pair_delete_one(&pair, "cut", 2, SEQ_BASE + 1, TO_LEADER);
+    miss_a_send_that_expects_an_empty_channel(&pair, "if-empty");
+
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
-        pair_transfer(&pair, slot, MSG_INSTALL_DELTA, bases[slot], 1);
-    pair_fill(&pair, "later", 1, true);
-    assert_seqs(&pair.follower, "limited", 1001, 1002);
-    assert_seqs(&pair.follower, "cut", 1002, 1003);
-    assert_seqs(&pair.follower, "if-empty", 1001, 1001);
-    assert_seqs(&pair.follower, "later", 1001, 1001);
+        pair_transfer(&pair, slot, MSG_INSTALL_DELTA, pair.follower.index[slot], /* max_rows */ 1);
+
+    assert_seqs(&pair.follower, "limited", SEQ_BASE + 1, SEQ_BASE + 2);
+    assert_seqs(&pair.follower, "cut", SEQ_BASE + 2, SEQ_BASE + 3);
+    assert_seqs(&pair.follower, "if-empty", SEQ_BASE + 1, SEQ_BASE + 1);
+
+    /* The follower has kept the seq base for the channels that begin later. */
+    pair_fill(&pair, "later", 1, TO_BOTH);
+    assert_seqs(&pair.follower, "later", SEQ_BASE + 1, SEQ_BASE + 1);
     pair_close(&pair);
 }
 END_TEST
 
+/* ---- notes of idle trims --------------------------------------------------------------------------- */
+enum { HOUR_MS = 3600 * 1000, AT_ANY_TIME = 0 };
+
+/* Asks for the deletion of message 1, if it is from before that hour. It is deleted already, so this adds a note. */
 static void trim_idly(struct pair *pair, const char *reason, uint64_t before_hour, bool both)
 {
     const struct delete_origin origin = {.request_id = bytes_of_string("request"),
                                          .reason = bytes_of_string(reason),
-                                         .demand = {1, before_hour * 3600 * 1000}};
-    const struct command trim = {COMMAND_DELETE, .delete_ = {channel_of("room"), .origin = origin}};
-    pair_apply(pair, rig_slot(channel_of("room")), &trim, both);
+                                         .demand = {.last_seq = 1, .before_ms = before_hour * HOUR_MS}};
+    const struct command trim = {COMMAND_DELETE, .delete_ = {channel_of(ROOM), .origin = origin}};
+    pair_apply(pair, rig_slot(channel_of(ROOM)), &trim, both);
 }
 
 START_TEST(idle_trims_do_not_fill_the_delete_log)
 {
+    enum { HOURS = 24, TRIMS_PER_HOUR = 4 };
     struct pair pair;
-    uint32_t slot = rig_slot(channel_of("room"));
-    pair_open(&pair, 1, false);
-    pair_fill(&pair, "room", 30, false);
+    uint32_t slot = rig_slot(channel_of(ROOM));
+    pair_open(&pair, /* seed */ 1, STORES_IN_MEMORY);
+    pair_fill(&pair, ROOM, 30, TO_LEADER);
 
-    /* Each hour has a delete, a trim by number, two by time, and one with another reason. */
-    for (uint64_t hour = 1; hour <= 24; hour++) {
-        pair_delete_one(&pair, "room", hour, hour, false);
-        trim_idly(&pair, "trim", 0, false);
-        trim_idly(&pair, "trim", 100 + hour, false);
-        trim_idly(&pair, "trim", hour, false);
-        trim_idly(&pair, "other", hour, false);
+    for (uint64_t hour = 1; hour <= HOURS; hour++) {
+        /* Each hour has a delete, a trim by number, two by time, and one with another reason. */
+        pair_delete_one(&pair, ROOM, hour, hour, TO_LEADER);
+        trim_idly(&pair, "trim", AT_ANY_TIME, TO_LEADER);
+        trim_idly(&pair, "trim", 100 + hour, TO_LEADER);
+        trim_idly(&pair, "trim", hour, TO_LEADER);
+        trim_idly(&pair, "other", hour, TO_LEADER);
 
+        /* The log has all deletes, but only one note for each of the trims. */
         struct msg_check check;
-        (void)rig_check(&pair.leader, slot);
+        rig_check(&pair.leader, slot);
         ck_assert_ok(msg_recompute(pair.leader.msg, slot, &check, why));
-        ck_assert_uint_eq(check.delete_records, hour + 4);
+        ck_assert_uint_eq(check.delete_records, hour + TRIMS_PER_HOUR);
     }
     pair_close(&pair);
 }
 END_TEST
 
-/* The follower misses random trims, and a rise of the floor that may keep or remove its notes. */
 START_TEST(a_delta_drops_replaced_notes)
 {
-    uint32_t slot = rig_slot(channel_of("room"));
+    enum { LATEST_HOUR = 40, SHARED_TRIMS = 20, MISSED_TRIMS = 10, HOURS = 60 };
+    uint32_t slot = rig_slot(channel_of(ROOM));
     for (uint64_t seed = 1; seed <= unit_rounds(100); seed++) {
         struct pair pair;
         struct rng rng = rng_of(seed);
-        pair_open(&pair, seed, /* rocks */ seed == 1);
-        pair_fill(&pair, "room", 2, true);
-        pair_delete_one(&pair, "room", 1, 1, true);
-        for (uint64_t hour = 40; hour > 20; hour--)
-            trim_idly(&pair, "trim", hour + rng_below(&rng, 3), true);
+        pair_open(&pair, seed, seed == 1 ? STORES_ON_ROCKSDB : STORES_IN_MEMORY);
+        pair_fill(&pair, ROOM, 2, TO_BOTH);
+        pair_delete_one(&pair, ROOM, 1, 1, TO_BOTH);
 
-        uint64_t base = pair.leader.index[slot], floor = 1 + rng_below(&rng, base), raised_at = rng_below(&rng, 12);
-        const struct command raise = {COMMAND_RAISE_FLOOR, .raise_floor = {floor, rng_below(&rng, floor)}};
-        for (uint64_t step = 0; step < 10; step++) {
-            if (step == raised_at)
-                pair_apply(&pair, slot, &raise, false);
-            trim_idly(&pair, "trim", rng_below(&rng, 60), false);
-        }
-        (void)rig_check(&pair.leader, slot);
+        /* Both have many notes, because most of these trims ask for less than the one before. */
+        for (uint64_t i = 0; i < SHARED_TRIMS; i++)
+            trim_idly(&pair, "trim", LATEST_HOUR - i + rng_below(&rng, 3), TO_BOTH);
         rig_flush(&pair.follower);
-        pair_transfer(&pair, slot, MSG_INSTALL_DELTA, base, /* max_rows */ seed % 2);
+
+        /* The follower misses random trims. In most runs the floor rises too, which may keep or remove notes. */
+        uint64_t base = pair.follower.index[slot];
+        uint64_t floor = 1 + rng_below(&rng, base);
+        uint64_t raised_at = rng_below(&rng, MISSED_TRIMS + 2);
+        const struct command raise = {COMMAND_RAISE_FLOOR,
+                                      .raise_floor = {.floor = floor, .keeps_from = rng_below(&rng, floor)}};
+        for (uint64_t i = 0; i < MISSED_TRIMS; i++) {
+            if (i == raised_at)
+                pair_apply(&pair, slot, &raise, TO_LEADER);
+            trim_idly(&pair, "trim", rng_below(&rng, HOURS), TO_LEADER);
+        }
+        rig_check(&pair.leader, slot);
+
+        uint32_t max_rows = seed % 2 == 1 ? 1 : DEFAULT_CHUNK_LIMIT;
+        pair_transfer(&pair, slot, MSG_INSTALL_DELTA, base, max_rows);
         pair_close(&pair);
     }
 }
