@@ -12,7 +12,11 @@
 
 Suite *suite_threads(void);
 
-enum { READERS = 2, ROUNDS = 400, BLOCK = 10 };
+#define ROOM "room"
+
+/* ---- pages that are read while entries are applied ---------------------------------------------- */
+enum { READERS = 2, ROUNDS = 400, PAGES_MIN = 10 };
+enum { BLOCK = 10 }; /* the writer sends and deletes this many messages at once */
 
 struct shared {
     struct msg *msg;
@@ -20,7 +24,7 @@ struct shared {
     atomic_uint pages;
 };
 
-/* The writer deletes whole blocks of ten, so a page with a part of a block is wrong. */
+/* Each seq of the channel is either a message of the page, or in a deleted range of whole blocks. */
 static void check_page(const struct msg_page *page)
 {
     uint64_t next = 1;
@@ -37,28 +41,38 @@ static void check_page(const struct msg_page *page)
     ck_assert_uint_eq(next, page->last_seq + 1);
 }
 
+static void check_counts(struct msg *msg, struct arena *arena)
+{
+    struct msg_channel channel;
+    ck_assert_ok(msg_get_channel(msg, channel_of(ROOM), arena, &channel, why));
+    ck_assert_uint_eq(channel.deleted_count % BLOCK, 0);
+    ck_assert_uint_eq(channel.message_count + channel.deleted_count, channel.last_seq);
+}
+
 static void *read_pages(void *arg)
 {
     struct shared *shared = arg;
     struct arena arena;
     arena_init(&arena);
     uint64_t last_seq = 0, applied_index = 0;
+
     while (!atomic_load(&shared->stop)) {
-        struct msg_page_query query = {.channel = channel_of("room"), .limit = 10000};
+        struct msg_page_query query = {.channel = channel_of(ROOM), .limit = MSG_PAGE_MAX_MESSAGES};
         struct msg_page page;
-        struct msg_channel channel;
         arena_clear(&arena);
         ck_assert_ok(msg_get_page(shared->msg, &query, &arena, &page, why));
         check_page(&page);
+
+        /* A reader never goes back to an older state. */
         ck_assert_uint_ge(page.last_seq, last_seq);
         ck_assert_uint_ge(page.applied_index, applied_index);
         last_seq = page.last_seq;
         applied_index = page.applied_index;
-        ck_assert_ok(msg_get_channel(shared->msg, channel_of("room"), &arena, &channel, why));
-        ck_assert_uint_eq(channel.deleted_count % BLOCK, 0);
-        ck_assert_uint_eq(channel.message_count + channel.deleted_count, channel.last_seq);
+
+        check_counts(shared->msg, &arena);
         atomic_fetch_add(&shared->pages, 1);
     }
+
     arena_done(&arena);
     return NULL;
 }
@@ -71,21 +85,24 @@ START_TEST(pages_are_consistent_during_writes)
     pthread_t threads[READERS];
     for (int i = 0; i < READERS; i++)
         ck_assert_int_eq(pthread_create(&threads[i], NULL, read_pages, &shared), 0);
+
+    /* While the readers check their pages, each round sends a block and deletes a random one. */
     struct rng rng = rng_of(5);
     for (uint64_t round = 0; round < ROUNDS; round++) {
-        rig_fill(&rig, "room", BLOCK);
+        rig_fill(&rig, ROOM, BLOCK);
         uint64_t block = rng_below(&rng, round + 1);
-        rig_delete(&rig, "room", block * BLOCK + 1, (block + 1) * BLOCK);
+        rig_delete(&rig, ROOM, block * BLOCK + 1, (block + 1) * BLOCK);
         if (rng_below(&rng, 3) == 0)
             rig_flush(&rig);
     }
     rig_flush(&rig);
-    while (atomic_load(&shared.pages) < 10)
-        sched_yield();
+
+    unit_wait_for(atomic_load(&shared.pages) >= PAGES_MIN);
     atomic_store(&shared.stop, true);
     for (int i = 0; i < READERS; i++)
         pthread_join(threads[i], NULL);
-    rig_check(&rig, rig_slot(channel_of("room")));
+
+    rig_check(&rig, rig_slot(channel_of(ROOM)));
     rig_close(&rig);
 }
 END_TEST
@@ -94,6 +111,7 @@ END_TEST
 static struct rig *racing; /* NULL: no entry is applied */
 static const struct engine_ops *memory_ops;
 
+/* Replaces the engine's `get`: each message is deleted just before it is read. */
 static enum err delete_then_get(struct engine *engine, const struct engine_snapshot *snapshot, enum store_family family,
                                 struct bytes key, struct buf *ret)
 {
@@ -101,35 +119,47 @@ static enum err delete_then_get(struct engine *engine, const struct engine_snaps
     if (rig != NULL && family == STORE_MESSAGES) {
         uint64_t seq = key.data[key.len - 1]; /* it is below 256 */
         racing = NULL;                        /* the delete reads rows, too */
-        ck_assert_uint_eq(rig_delete(rig, "room", seq, seq).deleted_count, 1);
+        ck_assert_uint_eq(rig_delete(rig, ROOM, seq, seq).deleted_count, 1);
         rig_flush(rig);
         racing = rig;
     }
     return memory_ops->get(engine, snapshot, family, key, ret);
 }
 
-/* The check needs the messages 9 and 11, 19 and 21, and so on. Each is deleted just before it is read. */
-START_TEST(a_command_is_checked_in_a_single_state)
+static enum err check_during_deletes(struct rig *rig, const struct command *command)
 {
-    struct rig rig = {0};
-    rig_open_memory(&rig);
-    rig_fill(&rig, "room", 100);
-    rig_flush(&rig);
-    struct range ranges[] = {{10, 11}, {20, 21}, {30, 31}, {40, 41}};
-    struct command command = {
-        .kind = COMMAND_DELETE,
-        .delete_ = {.channel = channel_of("room"), .ranges = ranges, .ranges_count = ARRAY_LEN(ranges)}};
-    struct blob *blob = command_encode(&command);
-    struct engine *engine = rig.store->engine;
+    struct engine *engine = rig->store->engine;
     struct engine_ops ops = *engine->ops;
     ops.get = delete_then_get;
     memory_ops = engine->ops;
     engine->ops = &ops;
-    racing = &rig;
-    ck_assert_ok(msg_check_needed_rows(rig.msg, rig_slot(channel_of("room")), blob_bytes(blob), why));
-    engine->ops = memory_ops;
-    ck_assert_uint_eq(rig_delete(&rig, "room", 1, 100).already_deleted, 8);
+    racing = rig;
+
+    struct blob *blob = command_encode(command);
+    enum err err = msg_check_needed_rows(rig->msg, rig_slot(channel_of(ROOM)), blob_bytes(blob), &(struct why){0});
     blob_unref(blob);
+
+    engine->ops = memory_ops;
+    return err;
+}
+
+START_TEST(a_command_is_checked_in_a_single_state)
+{
+    enum { MESSAGES = 100, READS_PER_RANGE = 2 };
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    rig_fill(&rig, ROOM, MESSAGES);
+    rig_flush(&rig);
+
+    /* The check needs the messages 9 and 11, 19 and 21, and so on. It must not take their deletion for damage. */
+    struct range ranges[] = {{10, 11}, {20, 21}, {30, 31}, {40, 41}};
+    struct command command = {
+        .kind = COMMAND_DELETE,
+        .delete_ = {.channel = channel_of(ROOM), .ranges = ranges, .ranges_count = ARRAY_LEN(ranges)}};
+    ck_assert_int_eq(check_during_deletes(&rig, &command), OK);
+
+    /* These messages were indeed deleted meanwhile. */
+    ck_assert_uint_eq(rig_delete(&rig, ROOM, 1, MESSAGES).already_deleted, ARRAY_LEN(ranges) * READS_PER_RANGE);
     rig_close(&rig);
 }
 END_TEST
