@@ -460,7 +460,9 @@ static void check_restarted_slot(struct machine *machine, slot_id slot)
                                 .commit = status.commit,
                                 .led_term = at->led_term,
                                 .reported = at->reported,
-                                .amnesia = status.amnesia};
+                                .amnesia = status.amnesia,
+                                .installing = status.installing,
+                                .quarantined = status.quarantined};
     read_durable(machine, slot);
 }
 
