@@ -1,447 +1,702 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One node, with packets created by the test. Comments name the rules of src/raft/README.md. */
-#include <string.h>
-
 #include "raft/internal.h"
 #include "suites.h"
 
+enum { SELF = 1, PEER, OTHER_PEER, STRANGER = 7 };
+enum { SLOT = 4, BOOT = 9, PEER_BOOT = 32, SESSION = 6, ENTRY_BYTES = 5 };
+
+/* The node starts in TERM. Its log is applied and compacted up to BASE. The entries from there to LAST are of TERM. */
+enum { BASE_TERM = 1, TERM, NEXT_TERM };
+enum { BASE = 10, LAST = 13 };
+
+#define assert_flag(flags, flag) ck_assert_uint_eq((flags) & (flag), (flag))
+#define assert_no_flag(flags, flag) ck_assert_uint_eq((flags) & (flag), 0)
+
+static const struct raft_config_at three_voters = {.pos = {BASE_TERM, BASE},
+                                                   .config = {.voters = {SELF, PEER, OTHER_PEER}, .voters_count = 3}};
+
+static struct raft *raft;
+static struct raft_update update; /* the last one that was taken */
+
 static struct raft_boot plain_boot(void)
 {
-    static const struct raft_trail_run runs[] = {{2, 11}};
-    static const uint32_t sizes[3] = {5, 5, 5};
-    static const struct raft_config_at config = {.pos = {1, 10}, .config = {.voters = {1, 2, 3}, .voters_count = 3}};
-    return (struct raft_boot){.term = 2,
-                              .commit = 10,
-                              .base = {1, 10},
-                              .last = 13,
+    static const struct raft_trail_run runs[] = {{TERM, BASE + 1}};
+    static const uint32_t sizes[LAST - BASE] = {ENTRY_BYTES, ENTRY_BYTES, ENTRY_BYTES};
+    return (struct raft_boot){.term = TERM,
+                              .commit = BASE,
+                              .base = {BASE_TERM, BASE},
+                              .last = LAST,
                               .trail = runs,
                               .trail_count = 1,
                               .sizes = sizes,
-                              .applied = 10,
-                              .configs = &config,
+                              .applied = BASE,
+                              .configs = &three_voters,
                               .configs_count = 1};
 }
 
-static struct raft *node_of(const struct raft_boot *boot)
+static void start_from(struct raft_boot boot)
 {
     struct raft_options options;
-    raft_options_init(&options, 4, 1, 9);
-    struct raft *ret = raft_new(&options, boot);
-    raft_check(ret);
-    return ret;
+    raft_options_init(&options, SLOT, SELF, BOOT);
+    raft = raft_new(&options, &boot);
+    raft_check(raft);
 }
 
-static struct raft *plain_node(void)
+static void start(void)
 {
-    struct raft_boot boot = plain_boot();
-    return node_of(&boot);
+    start_from(plain_boot());
+}
+
+static struct raft_status status(void)
+{
+    struct raft_status ret;
+    raft_status(raft, &ret);
+    return ret;
 }
 
 static struct raft_packet packet_of(uint8_t kind, node_id from, raft_term term)
 {
-    return (struct raft_packet){.slot = 4, .from = from, .to = 1, .from_boot = 30 + from, .kind = kind, .term = term};
+    return (struct raft_packet){
+        .slot = SLOT, .from = from, .to = SELF, .from_boot = PEER_BOOT, .kind = kind, .term = term};
 }
 
-/* The first packet of this kind in the next update; the result has kind 0 if there is none. */
-static struct raft_packet take(struct raft *raft, uint8_t kind, struct raft_update *ret_update)
+static enum err receive(struct raft_packet packet)
 {
-    struct raft_packet none = {.kind = 0};
-    raft_take_update(raft, ret_update);
+    return raft_receive(raft, &packet);
+}
+
+/* Takes the next update, and returns its first packet of this kind. */
+static struct raft_packet take(uint8_t kind)
+{
+    raft_take_update(raft, &update);
     raft_check(raft);
-    for (uint32_t i = 0; i < ret_update->packets_count; i++)
-        if (ret_update->packets[i].kind == kind)
-            return ret_update->packets[i];
-    return none;
+    for (uint32_t i = 0; i < update.packets_count; i++)
+        if (update.packets[i].kind == kind)
+            return update.packets[i];
+    ck_abort_msg("the update has no packet of kind %d", kind);
+    return (struct raft_packet){0};
+}
+
+/* Delivers a request, and returns the reply. */
+static struct raft_packet ask(struct raft_packet request)
+{
+    static const uint8_t replies[RAFT_PACKET_KINDS] = {[RAFT_VOTE] = RAFT_VOTE_REPLY,
+                                                       [RAFT_APPEND] = RAFT_APPEND_REPLY,
+                                                       [RAFT_HEARTBEAT] = RAFT_HEARTBEAT_REPLY,
+                                                       [RAFT_INSTALL] = RAFT_INSTALL_REPLY};
+    ck_assert_int_eq(receive(request), OK);
+    return take(replies[request.kind]);
+}
+
+static void finish_write(void)
+{
+    raft_persisted(raft, update.seq);
+    raft_check(raft);
+}
+
+START_TEST(a_packet_of_no_known_kind_changes_nothing)
+{
+    start();
+
+    ck_assert_int_eq(receive(packet_of(/* kind */ 0, PEER, NEXT_TERM)), ERR_IGNORED);
+    ck_assert_int_eq(receive(packet_of(RAFT_PACKET_KINDS, PEER, NEXT_TERM)), ERR_IGNORED);
+
+    ck_assert_uint_eq(raft_current_term(raft), TERM);
+    ck_assert(!raft_has_update(raft));
+    raft_free(raft);
+}
+END_TEST
+
+/* ---- votes ------------------------------------------------------------------------------------ */
+static struct raft_packet vote_request(node_id from, raft_term term, raft_index candidates_last)
+{
+    struct raft_packet ret = packet_of(RAFT_VOTE, from, term);
+    ret.pos = (struct raft_pos){TERM, candidates_last};
+    return ret;
 }
 
 START_TEST(a_vote_waits_until_it_is_durable)
 {
-    struct raft *raft = plain_node();
-    struct raft_update update;
-    struct raft_packet vote = packet_of(RAFT_VOTE, 2, 3);
-    vote.pos = (struct raft_pos){2, 13};
-    vote.number = 77;
-    ck_assert_int_eq(raft_receive(raft, &vote), OK);
-    struct raft_packet reply = take(raft, RAFT_VOTE_REPLY, &update);
+    enum { CAMPAIGN = 77 };
+    start();
+    struct raft_packet request = vote_request(PEER, NEXT_TERM, LAST);
+    request.number = CAMPAIGN;
+
+    struct raft_packet reply = ask(request);
+
     ck_assert_uint_eq(update.seq, 1);
-    ck_assert_uint_eq(update.flags & RAFT_UPDATE_HARD_STATE, RAFT_UPDATE_HARD_STATE);
-    ck_assert_uint_eq(update.vote, 2);
-    ck_assert_uint_eq(reply.wait_seq, 1); /* R1 */
-    ck_assert_uint_eq(reply.flags & RAFT_REFUSED, 0);
-    ck_assert_uint_eq(reply.number, 77);
-    ck_assert_uint_eq(reply.to_boot, 32);
-    /* Another candidate in the same term, then one with a shorter log in a later term. */
-    vote.from = 3;
-    ck_assert_int_eq(raft_receive(raft, &vote), OK);
-    reply = take(raft, RAFT_VOTE_REPLY, &update);
-    ck_assert_uint_ne(reply.flags & RAFT_REFUSED, 0);
+    assert_flag(update.flags, RAFT_UPDATE_HARD_STATE);
+    ck_assert_uint_eq(update.vote, PEER);
+    ck_assert_uint_eq(reply.wait_seq, update.seq); /* R1 */
+    assert_no_flag(reply.flags, RAFT_REFUSED);
+    ck_assert_uint_eq(reply.number, CAMPAIGN);
+    ck_assert_uint_eq(reply.to_boot, PEER_BOOT);
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(a_second_candidate_of_a_term_is_refused_without_a_write)
+{
+    start();
+    ask(vote_request(PEER, NEXT_TERM, LAST));
+
+    struct raft_packet reply = ask(vote_request(OTHER_PEER, NEXT_TERM, LAST));
+
+    assert_flag(reply.flags, RAFT_REFUSED);
     ck_assert_uint_eq(update.seq, 0);
-    vote.term = 4;
-    vote.pos.index = 12;
-    ck_assert_int_eq(raft_receive(raft, &vote), OK);
-    reply = take(raft, RAFT_VOTE_REPLY, &update);
-    ck_assert_uint_ne(reply.flags & RAFT_REFUSED, 0);
-    ck_assert_uint_eq(update.term, 4);
-    ck_assert_uint_eq(reply.wait_seq, update.seq); /* R6: also for a refusal in a new term */
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(the_refusal_of_a_shorter_log_waits_until_the_term_is_durable)
+{
+    start();
+
+    struct raft_packet reply = ask(vote_request(PEER, NEXT_TERM, LAST - 1));
+
+    assert_flag(reply.flags, RAFT_REFUSED);
+    ck_assert_uint_eq(update.term, NEXT_TERM);
+    ck_assert_uint_ne(update.seq, 0);
+    ck_assert_uint_eq(reply.wait_seq, update.seq); /* R6 */
+    raft_free(raft);
+}
+END_TEST
+
+/* Returns the request for a pre-vote. */
+static struct raft_packet start_and_campaign(void)
+{
+    start();
+    raft_campaign(raft);
+    return take(RAFT_PREVOTE);
+}
+
+static struct raft_packet yes_to(struct raft_packet request, node_id from)
+{
+    uint8_t kind = request.kind == RAFT_PREVOTE ? RAFT_PREVOTE_REPLY : RAFT_VOTE_REPLY;
+    struct raft_packet ret = packet_of(kind, from, request.term);
+    ret.to_boot = BOOT;
+    ret.number = request.number;
+    return ret;
+}
+
+START_TEST(a_prevote_needs_no_write)
+{
+    struct raft_packet prevote = start_and_campaign();
+
+    ck_assert_uint_eq(prevote.term, NEXT_TERM);
+    ck_assert_uint_eq(prevote.wait_seq, 0); /* R7 */
+    ck_assert_uint_eq(update.seq, 0);
+    raft_free(raft);
+}
+END_TEST
+
+/* R20 */
+START_TEST(only_a_members_reply_to_this_campaign_counts)
+{
+    struct raft_packet prevote = start_and_campaign();
+
+    struct raft_packet to_other_campaign = yes_to(prevote, PEER);
+    to_other_campaign.number++;
+    ck_assert_int_eq(receive(to_other_campaign), ERR_IGNORED);
+
+    struct raft_packet to_earlier_start = yes_to(prevote, PEER);
+    to_earlier_start.to_boot--;
+    ck_assert_int_eq(receive(to_earlier_start), ERR_IGNORED);
+
+    ck_assert_int_eq(receive(yes_to(prevote, STRANGER)), ERR_IGNORED);
+    ck_assert_int_eq(receive(yes_to(prevote, PEER)), OK);
     raft_free(raft);
 }
 END_TEST
 
 START_TEST(an_election_waits_until_the_term_is_durable)
 {
-    struct raft *raft = plain_node();
-    struct raft_update update;
-    raft_campaign(raft);
-    struct raft_packet ask = take(raft, RAFT_PREVOTE, &update);
-    ck_assert_uint_eq(ask.term, 3);
-    ck_assert_uint_eq(ask.wait_seq, 0); /* R7 */
-    ck_assert_uint_eq(update.seq, 0);
-    struct raft_packet yes = packet_of(RAFT_PREVOTE_REPLY, 2, 3);
-    yes.to_boot = 9;
-    yes.number = ask.number + 1;
-    ck_assert_int_eq(raft_receive(raft, &yes), ERR_IGNORED); /* of another election */
-    yes.number = ask.number;
-    yes.to_boot = 8;
-    ck_assert_int_eq(raft_receive(raft, &yes), ERR_IGNORED); /* to an earlier start */
-    yes.to_boot = 9;
-    yes.from = 7;
-    ck_assert_int_eq(raft_receive(raft, &yes), ERR_IGNORED); /* not from a member */
-    yes.from = 2;
-    ck_assert_int_eq(raft_receive(raft, &yes), OK);
-    ask = take(raft, RAFT_VOTE, &update);
+    struct raft_packet prevote = start_and_campaign();
+
+    ck_assert_int_eq(receive(yes_to(prevote, PEER)), OK);
+    struct raft_packet vote = take(RAFT_VOTE);
     ck_assert_uint_eq(update.role, RAFT_CANDIDATE);
-    ck_assert_uint_eq(ask.wait_seq, update.seq); /* R3 */
-    ck_assert_uint_eq(update.vote, 1);
-    ck_assert_uint_eq(ask.pos.index, 13);
-    raft_persisted(raft, update.seq);
-    raft_check(raft);
-    ck_assert_int_eq(raft_role(raft), RAFT_CANDIDATE); /* one of three votes: its own */
-    yes = packet_of(RAFT_VOTE_REPLY, 3, 3);
-    yes.to_boot = 9;
-    yes.number = ask.number;
-    ck_assert_int_eq(raft_receive(raft, &yes), OK);
-    struct raft_packet append = take(raft, RAFT_APPEND, &update);
+    ck_assert_uint_eq(update.vote, SELF);
+    ck_assert_uint_eq(vote.wait_seq, update.seq); /* R3 */
+    ck_assert_uint_eq(vote.pos.index, LAST);
+
+    /* Its own vote is only one of three. */
+    uint64_t ticket_of_term = update.seq;
+    finish_write();
+    ck_assert_int_eq(raft_role(raft), RAFT_CANDIDATE);
+
+    /* With a second vote it leads. It sends its empty entry without waiting for the disk (R5). */
+    ck_assert_int_eq(receive(yes_to(vote, OTHER_PEER)), OK);
+    struct raft_packet append = take(RAFT_APPEND);
     ck_assert_uint_eq(update.role, RAFT_LEADER);
     ck_assert_uint_eq(update.entries_count, 1);
     ck_assert_int_eq(update.entries[0].kind, RAFT_ENTRY_EMPTY);
-    ck_assert_uint_le(append.wait_seq, 1); /* R5 */
-    ck_assert_uint_eq(append.pos.index, 13);
+    ck_assert_uint_le(append.wait_seq, ticket_of_term);
+    ck_assert_uint_eq(append.pos.index, LAST);
     raft_free(raft);
 }
 END_TEST
 
-static struct raft_packet append_of(raft_term term, struct raft_pos before, const struct raft_entry *entries,
-                                    uint32_t count)
+/* ---- appends ---------------------------------------------------------------------------------- */
+/* An APPEND of the leader of NEXT_TERM, without entries. */
+static struct raft_packet append_after(raft_term term, raft_index index)
 {
-    struct raft_packet ret = packet_of(RAFT_APPEND, 2, term);
-    ret.pos = before;
-    ret.entries = entries;
-    ret.entries_count = count;
+    struct raft_packet ret = packet_of(RAFT_APPEND, PEER, NEXT_TERM);
+    ret.pos = (struct raft_pos){term, index};
     return ret;
 }
 
-START_TEST(acknowledgements_are_durable_and_verified)
+static struct raft_packet with_entry(struct raft_packet append, const struct raft_entry *entry)
 {
-    struct raft *raft = plain_node();
-    struct raft_update update;
-    struct raft_entry entry = {.pos = {3, 12}, .kind = RAFT_ENTRY_DATA, .size_bytes = 5};
-    struct raft_packet append = append_of(3, (struct raft_pos){2, 11}, NULL, 0);
-    append.commit = 13;
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    struct raft_packet reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_eq(reply.pos.index, 11); /* not 13: the rest may come from an older leader */
-    ck_assert_uint_eq(update.commit, 11);
+    append.entries = entry;
+    append.entries_count = 1;
+    return append;
+}
+
+/* The later entries may come from an older leader. */
+START_TEST(only_compared_entries_are_acknowledged_and_committed)
+{
+    enum { COMPARED = BASE + 1 };
+    start();
+    struct raft_packet append = append_after(TERM, COMPARED);
+    append.commit = LAST;
+
+    struct raft_packet reply = ask(append);
+
+    ck_assert_uint_eq(reply.pos.index, COMPARED);
+    ck_assert_uint_eq(update.commit, COMPARED);
     ck_assert_uint_eq(reply.wait_seq, update.seq);
-    append = append_of(3, (struct raft_pos){2, 11}, &entry, 1); /* conflicts with 12:2 */
-    append.commit = 11;
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_eq(update.truncate_from, 12);
-    ck_assert_uint_eq(update.entries_count, 1);
-    ck_assert_uint_eq(update.seq, 2);
-    ck_assert_uint_eq(reply.pos.index, 12);
-    ck_assert_uint_eq(reply.wait_seq, 2);
-    ck_assert_int_eq(raft_receive(raft, &append), OK); /* repeated before it is durable */
-    reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_eq(update.seq, 0);
-    ck_assert_uint_eq(reply.wait_seq, 2);
     raft_free(raft);
 }
 END_TEST
 
-START_TEST(appends_that_do_not_match_are_refused)
+START_TEST(an_entry_that_replaces_others_is_acknowledged_when_durable)
 {
-    struct raft *raft = plain_node();
-    struct raft_update update;
-    struct raft_packet append = append_of(3, (struct raft_pos){3, 20}, NULL, 0);
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    struct raft_packet reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_ne(reply.flags & RAFT_REFUSED, 0);
-    ck_assert_uint_eq(reply.hint.index, 13);
-    ck_assert_uint_eq(reply.hint.term, 2);
-    append.pos = (struct raft_pos){1, 12};
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_eq(reply.hint.index, 10);
-    append.pos = (struct raft_pos){0, 12}; /* an unknown term does not match */
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_ne(reply.flags & RAFT_REFUSED, 0);
-    append.pos = (struct raft_pos){1, 8}; /* below the commit index: acknowledged, no change */
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_eq(reply.flags & RAFT_REFUSED, 0);
-    ck_assert_uint_eq(reply.pos.index, 10);
-    append.term = 2; /* an old leader gets a refusal with the new term */
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_ne(reply.flags & RAFT_REFUSED, 0);
-    ck_assert_uint_eq(reply.term, 3);
-    struct raft_entry gap = {.pos = {3, 15}, .kind = RAFT_ENTRY_DATA};
-    append = append_of(3, (struct raft_pos){2, 13}, &gap, 1);
-    ck_assert_int_eq(raft_receive(raft, &append), ERR_IGNORED);
-    gap = (struct raft_entry){.pos = {3, 14}, .kind = RAFT_ENTRY_CONFIG};
-    ck_assert_int_eq(raft_receive(raft, &append), ERR_IGNORED); /* a CONFIG entry without a configuration */
+    enum { CONFLICT = BASE + 2, TICKET_OF_ENTRY = 2 };
+    const struct raft_entry entry = {.pos = {NEXT_TERM, CONFLICT}, .kind = RAFT_ENTRY_DATA, .size_bytes = ENTRY_BYTES};
+    struct raft_packet probe = append_after(TERM, CONFLICT - 1);
+    probe.commit = CONFLICT - 1;
+    start();
+    ask(probe); /* the first ticket stores the new term */
+
+    struct raft_packet reply = ask(with_entry(probe, &entry));
+    ck_assert_uint_eq(update.truncate_from, CONFLICT);
+    ck_assert_uint_eq(update.entries_count, 1);
+    ck_assert_uint_eq(update.seq, TICKET_OF_ENTRY);
+    ck_assert_uint_eq(reply.pos.index, CONFLICT);
+    ck_assert_uint_eq(reply.wait_seq, TICKET_OF_ENTRY);
+
+    /* A repetition writes nothing, but its reply waits for the same write. */
+    reply = ask(with_entry(probe, &entry));
+    ck_assert_uint_eq(update.seq, 0);
+    ck_assert_uint_eq(reply.wait_seq, TICKET_OF_ENTRY);
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(an_append_beyond_the_log_is_refused_with_its_end)
+{
+    start();
+
+    struct raft_packet reply = ask(append_after(NEXT_TERM, LAST + 7));
+
+    assert_flag(reply.flags, RAFT_REFUSED);
+    ck_assert_uint_eq(reply.hint.index, LAST);
+    ck_assert_uint_eq(reply.hint.term, TERM);
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(the_hint_of_a_refusal_skips_entries_of_higher_terms)
+{
+    start();
+
+    struct raft_packet reply = ask(append_after(BASE_TERM, LAST - 1));
+
+    assert_flag(reply.flags, RAFT_REFUSED);
+    ck_assert_uint_eq(reply.hint.index, BASE);
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(an_unknown_term_matches_no_entry)
+{
+    start();
+
+    struct raft_packet reply = ask(append_after(/* term */ 0, LAST - 1));
+
+    assert_flag(reply.flags, RAFT_REFUSED);
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(an_append_below_the_commit_index_is_answered_with_that_index)
+{
+    start();
+
+    struct raft_packet reply = ask(append_after(BASE_TERM, BASE - 2));
+
+    assert_no_flag(reply.flags, RAFT_REFUSED);
+    ck_assert_uint_eq(reply.pos.index, BASE);
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(an_old_leader_is_refused_with_the_new_term)
+{
+    start();
+    struct raft_packet append = append_after(BASE_TERM, BASE - 2);
+    ask(append);
+
+    append.term = TERM;
+    struct raft_packet reply = ask(append);
+
+    assert_flag(reply.flags, RAFT_REFUSED);
+    ck_assert_uint_eq(reply.term, NEXT_TERM);
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(an_append_with_an_invalid_entry_is_ignored)
+{
+    const struct raft_entry after_a_gap = {.pos = {NEXT_TERM, LAST + 2}, .kind = RAFT_ENTRY_DATA};
+    const struct raft_entry without_its_config = {.pos = {NEXT_TERM, LAST + 1}, .kind = RAFT_ENTRY_CONFIG};
+    start();
+
+    ck_assert_int_eq(receive(with_entry(append_after(TERM, LAST), &after_a_gap)), ERR_IGNORED);
+    ck_assert_int_eq(receive(with_entry(append_after(TERM, LAST), &without_its_config)), ERR_IGNORED);
+
     raft_check(raft);
     raft_free(raft);
 }
 END_TEST
 
-/* The log is shorter than the promise file says: the node does not vote and does not count. */
-START_TEST(amnesia_ends_with_the_lost_entries)
+/* ---- amnesia (R19) ---------------------------------------------------------------------------- */
+enum { PROMISED_TERM = TERM + 2, PROMISED_LAST = LAST + 2, LEADERS_TERM = PROMISED_TERM + 1 };
+
+/* The promise file has a later term, a vote, and entries that the log lacks. */
+static void start_with_lost_entries(void)
 {
     struct raft_boot boot = plain_boot();
-    boot.promised_term = 4;
-    boot.promised_vote = 3;
-    boot.promised_last = (struct raft_pos){2, 15};
-    struct raft *raft = node_of(&boot);
-    struct raft_update update;
-    struct raft_status status;
-    raft_status(raft, &status);
-    ck_assert(status.amnesia);
-    ck_assert_uint_eq(status.term, 4);
-    ck_assert_uint_eq(status.vote, 3);
-    struct raft_packet vote = packet_of(RAFT_VOTE, 2, 9);
-    vote.pos = (struct raft_pos){8, 99};
-    ck_assert_int_eq(raft_receive(raft, &vote), ERR_IGNORED);
-    vote.kind = RAFT_PREVOTE;
-    ck_assert_int_eq(raft_receive(raft, &vote), ERR_IGNORED);
+    boot.promised_term = PROMISED_TERM;
+    boot.promised_vote = OTHER_PEER;
+    boot.promised_last = (struct raft_pos){TERM, PROMISED_LAST};
+    start_from(boot);
+}
+
+START_TEST(a_node_that_lost_entries_neither_votes_nor_campaigns)
+{
+    start_with_lost_entries();
+    ck_assert(status().amnesia);
+    ck_assert_uint_eq(status().term, PROMISED_TERM);
+    ck_assert_uint_eq(status().vote, OTHER_PEER);
+
+    /* Not even a candidate with a much newer log gets an answer. */
+    struct raft_packet request = packet_of(RAFT_VOTE, PEER, LEADERS_TERM + 1);
+    request.pos = (struct raft_pos){LEADERS_TERM, 2 * PROMISED_LAST};
+    ck_assert_int_eq(receive(request), ERR_IGNORED);
+    request.kind = RAFT_PREVOTE;
+    ck_assert_int_eq(receive(request), ERR_IGNORED);
+
     raft_campaign(raft);
     ck_assert_int_eq(raft_role(raft), RAFT_FOLLOWER);
-    struct raft_entry entries[] = {{.pos = {2, 14}, .kind = RAFT_ENTRY_DATA},
-                                   {.pos = {5, 15}, .kind = RAFT_ENTRY_EMPTY}};
-    struct raft_packet append = append_of(5, (struct raft_pos){2, 13}, entries, 2);
-    append.commit = 15;
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    struct raft_packet reply = take(raft, RAFT_APPEND_REPLY, &update);
-    ck_assert_uint_ne(reply.flags & RAFT_AMNESIA, 0);
-    raft_status(raft, &status);
-    ck_assert(status.amnesia);
-    ck_assert_uint_eq(update.apply_from, 11);
-    raft_persisted(raft, update.seq);
-    raft_status(raft, &status);
-    ck_assert(!status.amnesia);
     raft_free(raft);
 }
 END_TEST
 
-START_TEST(a_damaged_log_needs_a_full_install)
+START_TEST(amnesia_ends_when_the_lost_entries_are_durable)
+{
+    const struct raft_entry entries[] = {{.pos = {TERM, LAST + 1}, .kind = RAFT_ENTRY_DATA},
+                                         {.pos = {LEADERS_TERM, PROMISED_LAST}, .kind = RAFT_ENTRY_EMPTY}};
+    struct raft_packet append = append_after(TERM, LAST);
+    append.term = LEADERS_TERM;
+    append.entries = entries;
+    append.entries_count = ARRAY_LEN(entries);
+    append.commit = PROMISED_LAST;
+    start_with_lost_entries();
+
+    struct raft_packet reply = ask(append);
+    assert_flag(reply.flags, RAFT_AMNESIA);
+    ck_assert(status().amnesia);
+    ck_assert_uint_eq(update.apply_from, BASE + 1);
+
+    finish_write();
+    ck_assert(!status().amnesia);
+    raft_free(raft);
+}
+END_TEST
+
+/* The leader knows only of the acknowledgements that have reached it. */
+START_TEST(a_leader_that_knows_of_a_smaller_loss_does_not_shorten_amnesia)
+{
+    enum { KNOWN_TO_LEADER = PROMISED_LAST - 1 };
+    struct raft_boot boot = plain_boot();
+    boot.promised_term = TERM;
+    boot.promised_last = (struct raft_pos){TERM, PROMISED_LAST};
+    start_from(boot);
+
+    /* The same leader reports the loss, and sends all that it knows to be lost. */
+    const struct raft_entry entry = {.pos = {TERM, KNOWN_TO_LEADER}, .kind = RAFT_ENTRY_DATA};
+    struct raft_packet append = with_entry(append_after(TERM, LAST), &entry);
+    append.term = TERM;
+    append.commit = KNOWN_TO_LEADER;
+    append.flags = RAFT_FORGOT;
+    append.hint = entry.pos;
+    ask(append);
+    finish_write();
+
+    ck_assert(status().amnesia);
+    ck_assert_uint_eq(update.promised.index, PROMISED_LAST);
+    raft_free(raft);
+}
+END_TEST
+
+/* ---- installs --------------------------------------------------------------------------------- */
+enum { TARGET = 20 };
+
+/* The leader of NEXT_TERM offers a full install. */
+static struct raft_packet offer_of(raft_term target_term, raft_index target_index)
+{
+    struct raft_packet ret = packet_of(RAFT_INSTALL, PEER, NEXT_TERM);
+    ret.install = (struct raft_install){.session = SESSION,
+                                        .kind = RAFT_FULL,
+                                        .target = {target_term, target_index},
+                                        .config_pos = {BASE_TERM, 1},
+                                        .config = three_voters.config};
+    return ret;
+}
+
+/* The offer of a later leader, which has applied less than this node has compacted. */
+static struct raft_packet later_offer_before_the_base(void)
+{
+    struct raft_packet ret = offer_of(BASE_TERM, BASE - 1);
+    ret.from = OTHER_PEER;
+    ret.term = NEXT_TERM + 1;
+    ret.install.session = 1;
+    return ret;
+}
+
+static void start_with_damaged_log(void)
 {
     struct raft_boot boot = plain_boot();
     boot.suspect_log = true;
-    struct raft *raft = node_of(&boot);
-    struct raft_update update;
-    struct raft_packet append = append_of(3, (struct raft_pos){2, 13}, NULL, 0);
-    append.commit = 13;
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    struct raft_packet reply = take(raft, RAFT_APPEND_REPLY, &update);
+    start_from(boot);
+}
+
+START_TEST(a_damaged_log_refuses_appends_and_deltas)
+{
+    start_with_damaged_log();
+
+    struct raft_packet append = append_after(TERM, LAST);
+    append.commit = LAST;
+    struct raft_packet reply = ask(append);
     ck_assert_uint_eq(reply.flags, RAFT_REFUSED | RAFT_INSTALLING | RAFT_AMNESIA);
-    raft_persisted(raft, update.seq);
-    struct raft_packet offer = packet_of(RAFT_INSTALL, 2, 3);
-    offer.install = (struct raft_install){.session = 5,
-                                          .kind = RAFT_DELTA,
-                                          .base = 10,
-                                          .target = {3, 20},
-                                          .config_pos = {1, 10},
-                                          .config = boot.configs[0].config};
-    ck_assert_int_eq(raft_receive(raft, &offer), OK);
-    reply = take(raft, RAFT_INSTALL_REPLY, &update);
-    ck_assert_uint_ne(reply.flags & RAFT_REFUSED, 0); /* a delta needs an undamaged state */
-    offer.install.kind = RAFT_FULL;
-    offer.install.session = 6;
-    ck_assert_int_eq(raft_receive(raft, &offer), OK);
-    reply = take(raft, RAFT_INSTALL_REPLY, &update);
-    ck_assert_uint_ne(update.flags & RAFT_UPDATE_INSTALL_IN, 0);
-    ck_assert_uint_eq(reply.wait_seq, update.seq); /* R14 */
-    raft_persisted(raft, update.seq);
-    raft_install_received(raft, 5, true); /* an earlier session: no effect */
-    ck_assert(!raft_has_update(raft));
-    raft_install_received(raft, 6, true);
-    raft_check(raft);
-    reply = take(raft, RAFT_INSTALL_REPLY, &update);
-    ck_assert_uint_ne(update.flags & RAFT_UPDATE_INSTALLED, 0);
-    ck_assert_uint_eq(reply.pos.index, 20);
-    ck_assert_uint_eq(reply.wait_seq, update.seq); /* R14 */
-    raft_persisted(raft, update.seq);
-    struct raft_status status;
-    raft_status(raft, &status);
-    ck_assert_uint_eq(status.applied, 20);
-    ck_assert_uint_eq(status.base.index, 20);
-    ck_assert(!status.installing);
-    ck_assert_int_eq(raft_receive(raft, &offer), OK); /* a repeated offer does not start it again */
-    reply = take(raft, RAFT_INSTALL_REPLY, &update);
-    ck_assert_uint_eq(update.flags & RAFT_UPDATE_INSTALL_IN, 0);
-    ck_assert_uint_eq(reply.pos.index, 20);
+    finish_write();
+
+    struct raft_packet delta = offer_of(NEXT_TERM, TARGET);
+    delta.install.kind = RAFT_DELTA;
+    delta.install.base = BASE;
+    reply = ask(delta);
+    assert_flag(reply.flags, RAFT_REFUSED);
+
+    /* A full install is still possible. */
+    struct raft_packet full = offer_of(NEXT_TERM, TARGET);
+    full.install.session++;
+    ask(full);
+    assert_flag(update.flags, RAFT_UPDATE_INSTALL_IN);
     raft_free(raft);
 }
 END_TEST
 
-/* With a damaged log, an install may end below the applied index. */
+START_TEST(a_full_install_repairs_a_damaged_log_once)
+{
+    const struct raft_packet offer = offer_of(NEXT_TERM, TARGET);
+    start_with_damaged_log();
+
+    struct raft_packet reply = ask(offer);
+    assert_flag(update.flags, RAFT_UPDATE_INSTALL_IN);
+    ck_assert_uint_eq(reply.wait_seq, update.seq); /* R14 */
+    finish_write();
+
+    /* The end of an earlier session has no effect. */
+    raft_install_received(raft, SESSION - 1, /* ok */ true);
+    ck_assert(!raft_has_update(raft));
+
+    raft_install_received(raft, SESSION, /* ok */ true);
+    raft_check(raft);
+    reply = take(RAFT_INSTALL_REPLY);
+    assert_flag(update.flags, RAFT_UPDATE_INSTALLED);
+    ck_assert_uint_eq(reply.pos.index, TARGET);
+    ck_assert_uint_eq(reply.wait_seq, update.seq); /* R14 */
+
+    finish_write();
+    ck_assert_uint_eq(status().applied, TARGET);
+    ck_assert_uint_eq(status().base.index, TARGET);
+    ck_assert(!status().installing);
+
+    /* A repeated offer is only acknowledged. */
+    reply = ask(offer);
+    assert_no_flag(update.flags, RAFT_UPDATE_INSTALL_IN);
+    ck_assert_uint_eq(reply.pos.index, TARGET);
+    raft_free(raft);
+}
+END_TEST
+
 START_TEST(a_damaged_log_may_lose_applied_entries)
 {
     struct raft_boot boot = plain_boot();
     boot.suspect_log = true;
-    boot.applied = boot.commit = 13;
+    boot.applied = boot.commit = LAST;
     boot.sizes = NULL;
-    struct raft *raft = node_of(&boot);
-    struct raft_update update;
-    struct raft_packet offer = packet_of(RAFT_INSTALL, 2, 3);
-    offer.install = (struct raft_install){
-        .session = 6, .kind = RAFT_FULL, .target = {2, 12}, .config_pos = {1, 10}, .config = boot.configs[0].config};
-    ck_assert_int_eq(raft_receive(raft, &offer), OK);
-    take(raft, RAFT_INSTALL_REPLY, &update);
-    raft_persisted(raft, update.seq);
-    raft_install_received(raft, 6, true);
+    start_from(boot);
+
+    /* The install ends below the applied index. */
+    ask(offer_of(TERM, LAST - 1));
+    finish_write();
+    raft_install_received(raft, SESSION, /* ok */ true);
     raft_check(raft);
-    take(raft, RAFT_INSTALL_REPLY, &update);
-    raft_persisted(raft, update.seq);
-    struct raft_status status;
-    raft_status(raft, &status);
-    ck_assert_uint_eq(status.last.index, 12);
-    ck_assert_uint_eq(status.applied, 12);
-    ck_assert_uint_eq(status.commit, 12);
-    ck_assert(status.amnesia); /* it may have acknowledged 13 */
+    take(RAFT_INSTALL_REPLY);
+    finish_write();
+
+    ck_assert_uint_eq(status().last.index, LAST - 1);
+    ck_assert_uint_eq(status().applied, LAST - 1);
+    ck_assert_uint_eq(status().commit, LAST - 1);
+    ck_assert(status().amnesia); /* it may have acknowledged LAST */
     raft_free(raft);
 }
 END_TEST
 
 START_TEST(a_removed_replica_does_not_go_back)
 {
+    /* A removed replica has no rows, and the marker of an install that never ends. */
     struct raft_boot boot = plain_boot();
-    boot.install = (struct raft_install){.session = UINT64_MAX, .kind = RAFT_FULL, .config = boot.configs[0].config};
+    boot.install = (struct raft_install){.session = UINT64_MAX, .kind = RAFT_FULL, .config = three_voters.config};
     boot.applied = 0;
-    struct raft *raft = node_of(&boot);
-    struct raft_update update;
-    struct raft_packet offer = packet_of(RAFT_INSTALL, 2, 3);
-    offer.install = (struct raft_install){.session = 6,
-                                          .kind = RAFT_FULL,
-                                          .target = {1, boot.base.index - 1},
-                                          .config_pos = {1, 1},
-                                          .config = boot.configs[0].config};
-    ck_assert_int_eq(raft_receive(raft, &offer), OK);
-    ck_assert_uint_ne(take(raft, RAFT_INSTALL_REPLY, &update).flags & RAFT_REFUSED, 0);
-    raft_persisted(raft, update.seq);
+    start_from(boot);
+
+    struct raft_packet reply = ask(offer_of(BASE_TERM, BASE - 1));
+    assert_flag(reply.flags, RAFT_REFUSED);
+    finish_write();
+
+    /* It accepts an install up to its base, even one in which it is no member. */
+    struct raft_packet offer = offer_of(BASE_TERM, BASE);
     offer.install.session++;
-    offer.install.target = boot.base;
-    offer.install.config = (struct raft_config){.voters = {2, 3}, .voters_count = 2};
-    ck_assert_int_eq(raft_receive(raft, &offer), OK);
-    ck_assert_uint_eq(take(raft, RAFT_INSTALL_REPLY, &update).flags & RAFT_REFUSED, 0);
-    raft_persisted(raft, update.seq);
-    offer = packet_of(RAFT_INSTALL, 3, 4); /* the next leader has applied less */
-    offer.install = (struct raft_install){.session = 1,
-                                          .kind = RAFT_FULL,
-                                          .target = {1, boot.base.index - 1},
-                                          .config_pos = {1, 1},
-                                          .config = boot.configs[0].config};
-    ck_assert_int_eq(raft_receive(raft, &offer), OK);
-    ck_assert_uint_ne(take(raft, RAFT_INSTALL_REPLY, &update).flags & RAFT_REFUSED, 0);
+    offer.install.config = (struct raft_config){.voters = {PEER, OTHER_PEER}, .voters_count = 2};
+    reply = ask(offer);
+    assert_no_flag(reply.flags, RAFT_REFUSED);
+    finish_write();
+
+    reply = ask(later_offer_before_the_base());
+    assert_flag(reply.flags, RAFT_REFUSED);
     raft_free(raft);
 }
 END_TEST
 
+/* The disk of a node that has stopped during a full install. The old rows are removed. */
+static struct raft_boot boot_during_install(void)
+{
+    struct raft_boot ret = plain_boot();
+    ret.install = offer_of(TERM, TARGET).install;
+    ret.applied = 0;
+    return ret;
+}
+
 /* The voter has begun a full install, so its applied index no longer protects the entries up to its base. */
 START_TEST(a_voter_does_not_go_back_with_a_second_install)
 {
-    struct raft_boot boot = plain_boot();
-    boot.install = (struct raft_install){.session = 50, .kind = RAFT_FULL, .target = {2, 40}};
-    boot.install.config = boot.configs[0].config;
-    boot.applied = 0;
-    struct raft *raft = node_of(&boot);
-    struct raft_update update;
-    struct raft_packet offer = packet_of(RAFT_INSTALL, 3, 4); /* the next leader has applied less */
-    offer.install = (struct raft_install){.session = 1,
-                                          .kind = RAFT_FULL,
-                                          .target = {1, boot.base.index - 1},
-                                          .config_pos = {1, 1},
-                                          .config = boot.configs[0].config};
-    ck_assert_int_eq(raft_receive(raft, &offer), OK);
-    struct raft_packet reply = take(raft, RAFT_INSTALL_REPLY, &update);
-    ck_assert_uint_ne(reply.flags & RAFT_REFUSED, 0);
-    ck_assert_uint_ge(reply.commit, boot.base.index); /* so that the leader can apply that far */
+    start_from(boot_during_install());
+
+    struct raft_packet reply = ask(later_offer_before_the_base());
+
+    assert_flag(reply.flags, RAFT_REFUSED);
+    ck_assert_uint_ge(reply.commit, BASE); /* so that the leader can apply that far */
+    raft_free(raft);
+}
+END_TEST
+
+static void start_during_install_with_committed_log(void)
+{
+    struct raft_boot boot = boot_during_install();
+    boot.commit = LAST;
+    start_from(boot);
+}
+
+START_TEST(during_an_install_a_node_votes_but_does_not_apply_campaign_or_read)
+{
+    start_during_install_with_committed_log();
+    ck_assert(!raft_has_update(raft));
+
+    raft_tick(raft, 10 * raft->options.election_ticks);
+    ck_assert_int_eq(raft_role(raft), RAFT_FOLLOWER);
+
+    ck_assert_int_eq(raft_read(raft, /* tag */ 1), ERR_UNREADY);
+
+    struct raft_packet reply = ask(vote_request(OTHER_PEER, NEXT_TERM, LAST));
+    assert_no_flag(reply.flags, RAFT_REFUSED);
     raft_free(raft);
 }
 END_TEST
 
 START_TEST(an_install_continues_after_a_restart)
 {
-    struct raft_boot boot = plain_boot();
-    boot.commit = 13;
-    boot.install = (struct raft_install){.session = 50, .kind = RAFT_FULL, .target = {2, 40}};
-    boot.install.config = boot.configs[0].config;
-    boot.applied = 0; /* the old rows are removed */
-    struct raft *raft = node_of(&boot);
-    struct raft_update update;
-    ck_assert(!raft_has_update(raft));
-    raft_tick(raft, 100);
-    ck_assert_int_eq(raft_role(raft), RAFT_FOLLOWER);
-    ck_assert_int_eq(raft_read(raft, 1), ERR_UNREADY);
-    struct raft_packet vote = packet_of(RAFT_VOTE, 3, 3);
-    vote.pos = (struct raft_pos){2, 13};
-    ck_assert_int_eq(raft_receive(raft, &vote), OK);
-    struct raft_packet reply = take(raft, RAFT_VOTE_REPLY, &update);
-    ck_assert_uint_eq(reply.flags & RAFT_REFUSED, 0);
-    struct raft_packet append = append_of(4, (struct raft_pos){2, 13}, NULL, 0);
-    ck_assert_int_eq(raft_receive(raft, &append), OK);
-    reply = take(raft, RAFT_APPEND_REPLY, &update);
+    enum { READ_ROUND = 8 };
+    start_during_install_with_committed_log();
+
+    /* The refusal of an append tells the leader which install is unfinished. */
+    struct raft_packet reply = ask(append_after(TERM, LAST));
     ck_assert_uint_eq(reply.flags, RAFT_REFUSED | RAFT_INSTALLING);
-    ck_assert_uint_eq(reply.install.session, 50);
-    struct raft_packet beat = packet_of(RAFT_HEARTBEAT, 2, 4);
-    beat.number = 6;
-    ck_assert_int_eq(raft_receive(raft, &beat), OK);
-    reply = take(raft, RAFT_HEARTBEAT_REPLY, &update);
-    ck_assert_uint_eq(reply.number, 6);
-    struct raft_packet offer = packet_of(RAFT_INSTALL, 2, 4);
-    offer.install = boot.install; /* the same session continues */
-    ck_assert_int_eq(raft_receive(raft, &offer), OK);
-    take(raft, RAFT_INSTALL_REPLY, &update);
-    ck_assert_uint_ne(update.flags & RAFT_UPDATE_INSTALL_IN, 0);
-    ck_assert_uint_eq(update.install_in.session, 50);
+    ck_assert_uint_eq(reply.install.session, SESSION);
+
+    /* Meanwhile the node confirms the leader. */
+    struct raft_packet heartbeat = packet_of(RAFT_HEARTBEAT, PEER, NEXT_TERM);
+    heartbeat.number = READ_ROUND;
+    reply = ask(heartbeat);
+    ck_assert_uint_eq(reply.number, READ_ROUND);
+
+    ask(offer_of(TERM, TARGET));
+    assert_flag(update.flags, RAFT_UPDATE_INSTALL_IN);
+    ck_assert_uint_eq(update.install_in.session, SESSION);
     raft_free(raft);
 }
 END_TEST
 
+/* ---- memory ----------------------------------------------------------------------------------- */
 /* A node may have 4,096 groups. */
-START_TEST(memory_of_an_idle_group)
+START_TEST(an_idle_group_needs_little_memory)
 {
-    struct raft *raft = plain_node();
+    enum { GROUP_MAX_BYTES = 16 * 1024, PEERS = RAFT_MEMBERS_MAX - 1 };
+    start();
+
     size_t bytes = sizeof(*raft);
-    for (int i = 0; i < 2; i++)
+    for (size_t i = 0; i < ARRAY_LEN(raft->out); i++)
         bytes += raft->out[i].packets_capacity * sizeof(struct raft_packet) +
                  raft->out[i].entries_capacity * sizeof(struct raft_entry);
     bytes += raft->log.sums_capacity * sizeof(uint64_t);
     bytes += raft->configs_capacity * sizeof(struct raft_config_at);
-    bytes += 6 * sizeof(struct progress);
-    ck_assert_uint_lt(bytes, 16 * 1024);
+    bytes += PEERS * sizeof(struct progress);
+
+    ck_assert_uint_lt(bytes, GROUP_MAX_BYTES);
     raft_free(raft);
 }
 END_TEST
 
 Suite *suite_rules(void)
 {
-    return UNIT_SUITE("rules", 10, a_vote_waits_until_it_is_durable, an_election_waits_until_the_term_is_durable,
-                      acknowledgements_are_durable_and_verified, appends_that_do_not_match_are_refused,
-                      amnesia_ends_with_the_lost_entries, a_damaged_log_needs_a_full_install,
-                      a_damaged_log_may_lose_applied_entries, a_voter_does_not_go_back_with_a_second_install,
-                      an_install_continues_after_a_restart, a_removed_replica_does_not_go_back,
-                      memory_of_an_idle_group);
+    return UNIT_SUITE(
+        "rules", 10, a_packet_of_no_known_kind_changes_nothing, a_vote_waits_until_it_is_durable,
+        a_second_candidate_of_a_term_is_refused_without_a_write,
+        the_refusal_of_a_shorter_log_waits_until_the_term_is_durable, a_prevote_needs_no_write,
+        only_a_members_reply_to_this_campaign_counts, an_election_waits_until_the_term_is_durable,
+        only_compared_entries_are_acknowledged_and_committed,
+        an_entry_that_replaces_others_is_acknowledged_when_durable, an_append_beyond_the_log_is_refused_with_its_end,
+        the_hint_of_a_refusal_skips_entries_of_higher_terms, an_unknown_term_matches_no_entry,
+        an_append_below_the_commit_index_is_answered_with_that_index, an_old_leader_is_refused_with_the_new_term,
+        an_append_with_an_invalid_entry_is_ignored, a_node_that_lost_entries_neither_votes_nor_campaigns,
+        amnesia_ends_when_the_lost_entries_are_durable, a_leader_that_knows_of_a_smaller_loss_does_not_shorten_amnesia,
+        a_damaged_log_refuses_appends_and_deltas, a_full_install_repairs_a_damaged_log_once,
+        a_damaged_log_may_lose_applied_entries, a_removed_replica_does_not_go_back,
+        a_voter_does_not_go_back_with_a_second_install,
+        during_an_install_a_node_votes_but_does_not_apply_campaign_or_read, an_install_continues_after_a_restart,
+        an_idle_group_needs_little_memory);
 }
