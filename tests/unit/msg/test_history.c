@@ -27,15 +27,27 @@ struct run {
     struct history history;
 };
 
-static void run_open(struct run *run, uint64_t seed, bool rocks)
+enum { FEW_CHANNELS = 3 }; /* with so small a cache, channels are often dropped and read again */
+
+enum place { IN_MEMORY, ON_ROCKSDB };
+
+static void open_rig(struct rig *rig, enum place place)
 {
-    *run = (struct run){0};
-    run->rig.cache_channels = 3; /* a small cache, so that channels are often dropped and read
-                                  * again */
-    if (rocks)
-        rig_open_rocks(&run->rig);
+    if (place == ON_ROCKSDB)
+        rig_open_rocks(rig);
     else
-        rig_open_memory(&run->rig);
+        rig_open_memory(rig);
+}
+
+static bool one_in(struct rng *rng, uint64_t n)
+{
+    return rng_below(rng, n) == 0;
+}
+
+static void run_open(struct run *run, uint64_t seed, enum place place)
+{
+    *run = (struct run){.rig.cache_channels = FEW_CHANNELS};
+    open_rig(&run->rig, place);
     model_init(&run->model);
     run->history = (struct history){.rng = rng_of(seed), .time_ms = 100000};
     arena_init(&run->history.arena);
@@ -71,6 +83,7 @@ static void count(struct coverage *coverage, const struct msg_result *result)
     coverage->records_collected += result->kind == COMMAND_RAISE_FLOOR && result->removed > 0;
 }
 
+/* Each limit is well below what a long history usually reaches. */
 static void assert_covered(const struct coverage *coverage)
 {
     ck_assert_uint_gt(coverage->stored, 500);
@@ -92,72 +105,90 @@ static void assert_covered(const struct coverage *coverage)
 /* Applies a random command, and sometimes writes the open batch. */
 static void apply_next(struct run *run)
 {
+    enum { COMMANDS_PER_BATCH = 10 };
     uint32_t slot;
     struct command command = history_next(&run->history, &run->model, &slot);
     run->rig.time_ms = command.time_ms;
     struct msg_result *result = rig_apply(&run->rig, slot, &command);
     model_apply(&run->model, slot, run->rig.index[slot], &command, result);
+
     count(&run->coverage, result);
     run->coverage.jobs_done += command.kind == COMMAND_DELETE_JOB && command.delete_job.step == DELETE_JOB_END;
     msg_result_free(result);
-    if (rng_below(&run->history.rng, 10) == 0)
+
+    if (one_in(&run->history.rng, COMMANDS_PER_BATCH))
         rig_flush(&run->rig);
 }
 
 static void step(struct run *run)
 {
+    enum { COMMANDS_PER_RESTART = 300 };
     apply_next(run);
-    if (rng_below(&run->history.rng, 300) == 0) {
+    if (one_in(&run->history.rng, COMMANDS_PER_RESTART)) {
         rig_flush(&run->rig);
         rig_reopen(&run->rig);
     }
 }
 
-static void run_history(uint64_t seed, uint32_t operations, uint32_t compare_every, bool rocks)
+enum { LONG_COMMANDS = 3000, COVERING_SEEDS = 5 };
+
+struct plan {
+    uint64_t seed;
+    uint32_t commands;
+    uint32_t compare_every; /* after so many commands, a channel is compared with the model */
+    enum place place;
+};
+
+static void run_history(struct plan plan)
 {
+    enum { CHANNELS_PER_SLOT_COMPARISON = 10 };
     struct run run;
-    run_open(&run, seed, rocks);
-    if (operations > 100) {
-        printf("history seed %lu, %u operations\n", seed, operations);
+    bool is_long = plan.commands >= LONG_COMMANDS;
+    run_open(&run, plan.seed, plan.place);
+    if (is_long) {
+        printf("history seed %lu, %u operations\n", plan.seed, plan.commands);
         fflush(stdout);
     }
-    for (uint32_t i = 1; i <= operations; i++) {
+
+    for (uint32_t i = 1; i <= plan.commands; i++) {
         step(&run);
-        if (i % compare_every == 0) {
+        if (i % plan.compare_every == 0) {
             uint32_t channel = (uint32_t)rng_below(&run.history.rng, MODEL_CHANNELS);
             model_compare_channel(&run.model, &run.rig, channel, &run.history.rng);
         }
-        if (i % (compare_every * 10) == 0)
-            model_compare_slot(&run.model, &run.rig, (i / compare_every) % RIG_SLOTS);
+        if (i % (plan.compare_every * CHANNELS_PER_SLOT_COMPARISON) == 0)
+            model_compare_slot(&run.model, &run.rig, (i / plan.compare_every) % RIG_SLOTS);
     }
+
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
         model_compare_slot(&run.model, &run.rig, slot);
     for (uint32_t channel = 0; channel < MODEL_CHANNELS; channel++)
         model_compare_channel(&run.model, &run.rig, channel, &run.history.rng);
-    if (operations >= 3000 && seed <= 5) /* the counts are random: of many seeds, one falls short */
+    if (is_long && plan.seed <= COVERING_SEEDS) /* the counts are random: of many seeds, one falls short */
         assert_covered(&run.coverage);
     run_close(&run);
 }
 
 START_TEST(histories_in_memory_fit_the_model)
 {
-    for (uint64_t seed = 1; seed <= unit_rounds(5); seed++)
-        run_history(seed, 7000, 25, false);
+    for (uint64_t seed = 1; seed <= unit_rounds(COVERING_SEEDS); seed++)
+        run_history((struct plan){.seed = seed, .commands = 7000, .compare_every = 25, .place = IN_MEMORY});
 }
 END_TEST
 
 /* Short histories find faults that only occur in new channels. */
 START_TEST(many_short_histories_fit_the_model)
 {
-    for (uint64_t seed = 100; seed < 100 + unit_rounds(60); seed++)
-        run_history(seed, 60, 3, false);
+    enum { FIRST_SEED = 100, HISTORIES = 60 };
+    for (uint64_t seed = FIRST_SEED; seed < FIRST_SEED + unit_rounds(HISTORIES); seed++)
+        run_history((struct plan){.seed = seed, .commands = 60, .compare_every = 3, .place = IN_MEMORY});
 }
 END_TEST
 
 START_TEST(histories_on_rocksdb_fit_the_model)
 {
     for (uint64_t seed = 1; seed <= unit_rounds(2); seed++)
-        run_history(seed, 3000, 20, true);
+        run_history((struct plan){.seed = seed, .commands = LONG_COMMANDS, .compare_every = 20, .place = ON_ROCKSDB});
 }
 END_TEST
 
@@ -168,12 +199,20 @@ static void assert_same_page(struct view *cached, struct view *stored, struct ar
     struct msg_page fast, slow;
     ck_assert_ok(view_get_page(cached, &query, arena, &fast, why));
     ck_assert_ok(view_get_page(stored, &query, arena, &slow, why));
-    ck_assert(fast.first_seq == slow.first_seq && fast.last_seq == slow.last_seq && fast.more == slow.more);
-    ck_assert(fast.messages_count == slow.messages_count && fast.deleted_count == slow.deleted_count);
+
+    ck_assert_uint_eq(fast.first_seq, slow.first_seq);
+    ck_assert_uint_eq(fast.last_seq, slow.last_seq);
+    ck_assert_int_eq(fast.more, slow.more);
+
+    ck_assert_uint_eq(fast.messages_count, slow.messages_count);
     for (uint32_t i = 0; i < fast.messages_count; i++)
         ck_assert_uint_eq(fast.messages[i].message_id, slow.messages[i].message_id);
-    for (uint32_t i = 0; i < fast.deleted_count; i++)
-        ck_assert(fast.deleted[i].start == slow.deleted[i].start && fast.deleted[i].end == slow.deleted[i].end);
+
+    ck_assert_uint_eq(fast.deleted_count, slow.deleted_count);
+    for (uint32_t i = 0; i < fast.deleted_count; i++) {
+        ck_assert_uint_eq(fast.deleted[i].start, slow.deleted[i].start);
+        ck_assert_uint_eq(fast.deleted[i].end, slow.deleted[i].end);
+    }
 }
 
 /* Reads a channel in both ways, in the snapshot of `stored`. Returns whether the cache has answered. */
@@ -182,6 +221,7 @@ static bool compare_ways(struct rig *rig, struct view *stored, struct channel ch
     struct view cached = *stored;
     store_value_init(&cached.value);
     store_value_init(&cached.scratch);
+
     bool is_cached = view_move_cached(&cached, rig->msg, channel);
     if (is_cached) {
         ck_assert_ok(view_move_to_channel(stored, channel, why));
@@ -190,10 +230,11 @@ static bool compare_ways(struct rig *rig, struct view *stored, struct channel ch
         ck_assert(hash128_is_equal(row_channel_hash(cached.slot, channel, &cached.row),
                                    row_channel_hash(stored->slot, channel, &stored->row)));
         ck_assert_uint_eq(cached.last_timestamp_ms, stored->last_timestamp_ms);
-        ck_assert(cached.totals.bytes == stored->totals.bytes &&
-                  hash128_is_equal(cached.totals.digest, stored->totals.digest));
+        ck_assert_uint_eq(cached.totals.bytes, stored->totals.bytes);
+        ck_assert(hash128_is_equal(cached.totals.digest, stored->totals.digest));
         assert_same_page(&cached, stored, &rig->arena);
     }
+
     store_value_done(&cached.value);
     store_value_done(&cached.scratch);
     return is_cached;
@@ -202,25 +243,30 @@ static bool compare_ways(struct rig *rig, struct view *stored, struct channel ch
 /* Each snapshot is compared after each of the next commands, with and without an open batch. */
 START_TEST(a_page_from_a_head_equals_one_from_the_rows)
 {
-    enum { SNAPSHOTS = 600, COMMANDS = 5 };
+    enum { SNAPSHOTS = 600, COMMANDS = 5, OUTCOME_MIN = 200 };
     uint32_t hits = 0, misses = 0;
     struct run run;
-    run_open(&run, 11, false);
+    run_open(&run, /* seed */ 11, IN_MEMORY);
     run.rig.cache_channels = MODEL_CHANNELS;
     rig_reopen(&run.rig);
+
     for (uint32_t i = 0; i < SNAPSHOTS; i++) {
         struct channel channel = channel_of(run.model.channels[i % MODEL_CHANNELS].name);
         struct view view;
         ck_assert_ok(view_open_slot(run.rig.msg, rig_slot(channel), &view, why));
         for (uint32_t k = 0; k < COMMANDS; k++) {
-            ++*(compare_ways(&run.rig, &view, channel) ? &hits : &misses);
+            bool is_cached = compare_ways(&run.rig, &view, channel);
+            hits += is_cached;
+            misses += !is_cached;
             apply_next(&run);
         }
         view_close(&view);
         rig_clear(&run.rig);
     }
-    ck_assert_uint_gt(hits, 200);
-    ck_assert_uint_gt(misses, 200);
+
+    /* The cache has often answered, and often declined. */
+    ck_assert_uint_gt(hits, OUTCOME_MIN);
+    ck_assert_uint_gt(misses, OUTCOME_MIN);
     run_close(&run);
 }
 END_TEST
@@ -228,22 +274,25 @@ END_TEST
 /* After a replica was removed, or replaced by an older copy, the same log indexes have other heads. */
 START_TEST(a_head_of_a_new_replica_does_not_answer_for_the_old_one)
 {
+    enum { OLD_COMMANDS = 5 };
     struct rig rig = {0};
     struct channel room = channel_of("room");
     struct view view;
     rig_open_memory(&rig);
-    for (int i = 0; i < 5; i++)
+    for (int i = 0; i < OLD_COMMANDS; i++)
         rig_fill(&rig, "room", 2);
     rig_flush(&rig);
     ck_assert_ok(view_open_slot(rig.msg, rig_slot(room), &view, why));
     ck_assert(compare_ways(&rig, &view, room));
 
+    /* While the snapshot is open, the replica is removed, and a new one begins. */
     struct store_batch *batch = store_batch_new(rig.store);
     ck_assert_ok(msg_drop(rig.msg, rig_slot(room), bytes_of_string("removed"), batch, why));
-    ck_assert_ok(store_write(rig.store, batch, true, why));
+    ck_assert_ok(store_write(rig.store, batch, /* sync */ true, why));
     store_batch_free(batch);
     rig.index[rig_slot(room)] = 0;
     rig_fill(&rig, "room", 1);
+
     ck_assert(!compare_ways(&rig, &view, room));
     view_close(&view);
     rig_close(&rig);
@@ -260,7 +309,7 @@ struct recorded {
 static struct recorded *record(uint64_t seed, uint32_t operations)
 {
     struct run run;
-    run_open(&run, seed, false);
+    run_open(&run, seed, IN_MEMORY);
     struct recorded *log = alloc_array(operations, sizeof(*log));
     for (uint32_t i = 0; i < operations; i++) {
         struct command command = history_next(&run.history, &run.model, &log[i].slot);
@@ -284,42 +333,70 @@ static void record_free(struct recorded *log, uint32_t operations)
 
 static void replay_one(struct rig *rig, const struct recorded *entry)
 {
-    ck_assert_ok(msg_apply(rig->msg, entry->slot, entry->index, 1, blob_bytes(entry->blob), NULL, why));
+    ck_assert_ok(msg_apply(rig->msg, entry->slot, entry->index, /* term */ 1, blob_bytes(entry->blob), NULL, why));
     rig->index[entry->slot] = entry->index;
+}
+
+/* The rows of all slots, as text. */
+struct dump {
+    struct buf slots[RIG_SLOTS];
+};
+
+static struct dump check_dump_and_close(struct rig *rig)
+{
+    struct dump ret = {0};
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
+        rig_check(rig, slot);
+        rig_dump(rig, slot, &ret.slots[slot]);
+    }
+    rig_close(rig);
+    return ret;
+}
+
+static void dump_done(struct dump *dump)
+{
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
+        buf_done(&dump->slots[slot]);
+}
+
+/* Frees `got`. */
+static void assert_same_rows(struct dump got, struct dump *want)
+{
+    enum { DUMP_MIN_BYTES = 1000 }; /* two empty dumps would be equal too */
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
+        ck_assert_uint_gt(want->slots[slot].len, DUMP_MIN_BYTES);
+        ck_assert_str_eq(buf_string(&got.slots[slot]), buf_string(&want->slots[slot]));
+    }
+    dump_done(&got);
+}
+
+/* Applies the log with the settings in `rig`. Without flush_each, a batch is written only when that is necessary. */
+static struct dump replay(const struct recorded *log, uint32_t operations, struct rig rig, enum place place)
+{
+    open_rig(&rig, place);
+    for (uint32_t i = 0; i < operations; i++) {
+        replay_one(&rig, &log[i]);
+        if (rig.flush_each)
+            rig_flush(&rig);
+    }
+    return check_dump_and_close(&rig);
 }
 
 START_TEST(batch_splits_do_not_matter)
 {
-    enum { OPERATIONS = 3000, SPLITS = 4 };
-    struct recorded *log = record(7, OPERATIONS);
-    struct buf dumps[SPLITS][RIG_SLOTS] = {0};
-    for (int split = 0; split < SPLITS; split++) {
-        struct rig rig = {.cache_channels = split == 1 ? 1 : 1000, .batch_max_bytes = split == 2 ? 2000 : 0};
-        if (split == 3)
-            rig_open_rocks(&rig);
-        else
-            rig_open_memory(&rig);
-        for (uint32_t i = 0; i < OPERATIONS; i++) {
-            replay_one(&rig, &log[i]);
-            if (split == 0)
-                rig_flush(&rig); /* the others flush only when they have to */
-        }
-        for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-            rig_check(&rig, slot);
-            rig_dump(&rig, slot, &dumps[split][slot]);
-        }
-        rig_close(&rig);
-    }
-    for (int split = 1; split < SPLITS; split++) {
-        for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-            ck_assert_uint_gt(dumps[0][slot].len, 1000);
-            ck_assert_str_eq(buf_string(&dumps[0][slot]), buf_string(&dumps[split][slot]));
-        }
-    }
-    for (int split = 0; split < SPLITS; split++) {
-        buf_done(&dumps[split][0]);
-        buf_done(&dumps[split][1]);
-    }
+    enum { OPERATIONS = 3000, ALL_CHANNELS = 1000 };
+    const struct rig batch_for_each = {.cache_channels = ALL_CHANNELS, .flush_each = true};
+    const struct rig tiny_cache = {.cache_channels = 1};
+    const struct rig small_batches = {.cache_channels = ALL_CHANNELS, .batch_max_bytes = 2000};
+    const struct rig large_batches = {.cache_channels = ALL_CHANNELS};
+    struct recorded *log = record(/* seed */ 7, OPERATIONS);
+
+    struct dump want = replay(log, OPERATIONS, batch_for_each, IN_MEMORY);
+
+    assert_same_rows(replay(log, OPERATIONS, tiny_cache, IN_MEMORY), &want);
+    assert_same_rows(replay(log, OPERATIONS, small_batches, IN_MEMORY), &want);
+    assert_same_rows(replay(log, OPERATIONS, large_batches, ON_ROCKSDB), &want);
+    dump_done(&want);
     record_free(log, OPERATIONS);
 }
 END_TEST
@@ -327,29 +404,32 @@ END_TEST
 static void sync_disk(struct rig *rig)
 {
     struct store_batch *batch = store_batch_new(rig->store);
-    store_put_hard_state(batch, 0, &(struct raftlog_state){.term = 1});
-    ck_assert_ok(store_write(rig->store, batch, true, why));
+    store_put_hard_state(batch, /* slot */ 0, &(struct raftlog_state){.term = 1});
+    ck_assert_ok(store_write(rig->store, batch, /* sync */ true, why));
     store_batch_free(batch);
 }
 
 /* Applies the log with crashes in between. Each crash loses a random number of unsynced batches,
  * and entries after the recovered applied index are applied again. Fails with
  * LETHE_MUTANT=split_batch. */
-static void run_crashes(uint64_t seed, const struct recorded *log, uint32_t operations, struct buf *ret_dumps)
+static struct dump replay_with_crashes(const struct recorded *log, uint32_t operations, uint64_t seed)
 {
+    enum { STEPS_PER_BATCH = 4, STEPS_PER_SYNC = 40, STEPS_PER_CRASH = 60, CRASHES_MIN = 10, CRASHES_MAX = 200 };
     struct rng rng = rng_of(seed);
-    struct rig rig = {.cache_channels = 3};
-    rig_open_memory(&rig);
+    struct rig rig = {.cache_channels = FEW_CHANNELS};
     uint32_t crashes = 0, at = 0;
+    rig_open_memory(&rig);
+
     while (at < operations) {
         if (log[at].index > rig.index[log[at].slot])
             replay_one(&rig, &log[at]);
         at++;
-        if (rng_below(&rng, 4) == 0)
+
+        if (one_in(&rng, STEPS_PER_BATCH))
             rig_flush(&rig);
-        if (rng_below(&rng, 40) == 0)
+        if (one_in(&rng, STEPS_PER_SYNC))
             sync_disk(&rig);
-        if (rng_below(&rng, 60) == 0 && crashes < 200) {
+        if (one_in(&rng, STEPS_PER_CRASH) && crashes < CRASHES_MAX) {
             crashes++;
             rig_crash(&rig, (int64_t)rng_below(&rng, memdisk_unsynced_batches(rig.disk) + 1));
             for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
@@ -357,44 +437,29 @@ static void run_crashes(uint64_t seed, const struct recorded *log, uint32_t oper
             at = 0; /* entries up to the applied index are skipped */
         }
     }
-    ck_assert_uint_gt(crashes, 10);
-    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-        rig_check(&rig, slot);
-        rig_dump(&rig, slot, &ret_dumps[slot]);
-    }
-    rig_close(&rig);
+
+    ck_assert_uint_gt(crashes, CRASHES_MIN);
+    return check_dump_and_close(&rig);
 }
 
 START_TEST(crashes_lose_a_suffix_and_replay_gives_the_same)
 {
-    enum { OPERATIONS = 1500 };
-    struct recorded *log = record(9, OPERATIONS);
-    struct buf clean[RIG_SLOTS] = {0};
-    struct rig rig = {0};
-    rig_open_memory(&rig);
-    for (uint32_t i = 0; i < OPERATIONS; i++)
-        replay_one(&rig, &log[i]);
-    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
-        rig_dump(&rig, slot, &clean[slot]);
-    rig_close(&rig);
-    for (uint64_t seed = 1; seed <= unit_rounds(6); seed++) {
-        struct buf dumps[RIG_SLOTS] = {0};
-        run_crashes(seed, log, OPERATIONS, dumps);
-        for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-            ck_assert_str_eq(buf_string(&clean[slot]), buf_string(&dumps[slot]));
-            buf_done(&dumps[slot]);
-        }
-    }
-    buf_done(&clean[0]);
-    buf_done(&clean[1]);
+    enum { OPERATIONS = 1500, SEEDS = 6 };
+    struct recorded *log = record(/* seed */ 9, OPERATIONS);
+    struct dump without_crashes = replay(log, OPERATIONS, (struct rig){0}, IN_MEMORY);
+
+    for (uint64_t seed = 1; seed <= unit_rounds(SEEDS); seed++)
+        assert_same_rows(replay_with_crashes(log, OPERATIONS, seed), &without_crashes);
+
+    dump_done(&without_crashes);
     record_free(log, OPERATIONS);
 }
 END_TEST
 
 Suite *suite_history(void)
 {
-    return UNIT_SUITE("history", 600, many_short_histories_fit_the_model, histories_in_memory_fit_the_model,
-                      batch_splits_do_not_matter, crashes_lose_a_suffix_and_replay_gives_the_same,
+    return UNIT_SUITE("history", 600, histories_in_memory_fit_the_model, many_short_histories_fit_the_model,
                       histories_on_rocksdb_fit_the_model, a_page_from_a_head_equals_one_from_the_rows,
-                      a_head_of_a_new_replica_does_not_answer_for_the_old_one);
+                      a_head_of_a_new_replica_does_not_answer_for_the_old_one, batch_splits_do_not_matter,
+                      crashes_lose_a_suffix_and_replay_gives_the_same);
 }
