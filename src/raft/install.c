@@ -48,7 +48,7 @@ void install_send_offer(struct raft *raft, struct progress *p)
 void raft_install_offer(struct raft *raft, node_id to, const struct raft_install *install)
 {
     struct progress *p = member_peer(raft, to);
-    if (p == NULL || !p->needs_install || p->install_offered)
+    if (p == NULL || !p->needs_install)
         return;
 
     assert(install->kind == RAFT_DELTA || install->kind == RAFT_FULL);

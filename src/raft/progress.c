@@ -240,6 +240,8 @@ void progress_check(const struct progress *p, const struct raft_options *options
     }
     assert(bytes == p->inflight_bytes);
 
-    if (p->install_offered)
+    if (p->install_offered) {
         assert(p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL);
+        assert(!p->needs_install);
+    }
 }

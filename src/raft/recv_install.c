@@ -195,7 +195,7 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
     if (ok)
         finish_install(raft);
 
-    if (raft->role != RAFT_FOLLOWER || raft->leader == 0)
+    if (raft->leader == 0)
         return; /* the next leader will offer an install again */
 
     /* Tell the leader the result. */
