@@ -314,27 +314,32 @@ END_TEST
 /* The keys of the delete log sort between those of other families, but are in other tables. */
 START_TEST(removed_delete_records_are_in_no_file)
 {
+    enum { RECORDS_SLOT = 3 };
+    bool removes_only_the_record = _i == 0;
     struct fixture f;
     struct planted reasons;
     fixture_open(&f, ON_ROCKS);
-    plant(&f, &reasons, 3);
+    plant(&f, &reasons, RECORDS_SLOT);
+
+    /* One planted text is also the reason of a delete. So it survives the purge of the messages. */
     struct row_delete_record record = {
         .log_index = 1, .channel = channel_of(2, "a"), .ranges = &(struct range){1, 1}, .ranges_count = 1};
     record.origin.reason = bytes_of(reasons.payloads[0], PAYLOAD_BYTES);
-    store_put_delete_record(f.batch, 3, &record);
-    remove_all(&f, 3);
+    store_put_delete_record(f.batch, RECORDS_SLOT, &record);
+    remove_all(&f, RECORDS_SLOT);
     struct store_purge of_slot = {0};
-    store_purge_add_slot(&of_slot, 3);
+    store_purge_add_slot(&of_slot, RECORDS_SLOT);
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
     ck_assert_int_eq(count_left(&f, &reasons), 1);
     store_purge_done(&of_slot);
 
-    if (_i == 0)
-        store_remove_delete_record(f.batch, 3, &record);
+    if (removes_only_the_record)
+        store_remove_delete_record(f.batch, RECORDS_SLOT, &record);
     else
-        store_remove_slot_state(f.batch, 3);
-    fixture_write(&f, false);
-    store_purge_add_slot(&of_slot, 3);
+        store_remove_slot_state(f.batch, RECORDS_SLOT);
+    fixture_write(&f, /* sync */ false);
+
+    store_purge_add_slot(&of_slot, RECORDS_SLOT);
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
     ck_assert_int_eq(count_left(&f, &reasons), 0);
     store_purge_done(&of_slot);

@@ -374,21 +374,25 @@ END_TEST
 /* A missing row that the index of the delete log refers to is damage. */
 START_TEST(a_delete_log_index_without_its_record_is_damage)
 {
+    enum { SLOT = 1 };
     struct fixture f;
     struct store_key key;
     struct channel channel = channel_of(2, "c");
     const struct range range = {1, 2};
     struct row_delete_record row = {.log_index = 5, .channel = channel, .ranges = &range, .ranges_count = 1};
     fixture_open(&f, _i);
-    store_put_delete_record(f.batch, 1, &row);
-    fixture_write(&f, true);
+    store_put_delete_record(f.batch, SLOT, &row);
+    fixture_write(&f, /* sync */ true);
+
+    /* The record is removed behind the store's back, so the channel's index still has it. */
     struct engine *engine = f.store->engine;
     struct engine_batch *batch = engine->ops->batch_new(engine);
-    key_delete_record(&key, 1, 5);
+    key_delete_record(&key, SLOT, row.log_index);
     engine->ops->batch_delete(engine, batch, STORE_DELETE_LOG, key_bytes(&key));
-    assert_ok(engine->ops->write(engine, batch, true, NULL));
+    assert_ok(engine->ops->write(engine, batch, /* sync */ true, NULL));
     engine->ops->batch_free(batch);
-    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 1, &channel, 0, 9)), " corrupt");
+
+    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, SLOT, &channel, 0, UINT64_MAX)), " corrupt");
     fixture_done(&f);
 }
 END_TEST

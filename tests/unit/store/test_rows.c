@@ -125,6 +125,8 @@ START_TEST(deleted_ranges_are_written_found_and_removed)
 }
 END_TEST
 
+enum { RECORDS_SLOT = 9 };
+
 static struct row_delete_record record_of(uint64_t log_index, struct channel channel, const struct range *ranges,
                                           uint32_t count)
 {
@@ -140,32 +142,41 @@ static struct row_delete_record record_of(uint64_t log_index, struct channel cha
                                       .origin.request_id = TEXT("r-1")};
 }
 
+/* The log indexes of the records of a channel, or with NULL of all channels. */
+static const char *records_between(struct fixture *f, const struct channel *channel, uint64_t first, uint64_t last)
+{
+    return seqs_of(store_iter_delete_log(f->store, NULL, RECORDS_SLOT, channel, first, last));
+}
+
 START_TEST(a_delete_record_is_read_as_it_was_written)
 {
-    struct fixture f;
-    fixture_open(&f, _i);
     const struct range ranges[] = {{1, 1}, {2, 9}, {100, UINT64_MAX}};
-    struct row_delete_record row = record_of(77, channel_of(2, "x"), ranges, 3), got;
+    struct row_delete_record row = record_of(/* log_index */ 77, channel_of(2, "x"), ranges, ARRAY_LEN(ranges)), got;
+    struct fixture f;
     struct store_value value;
+    fixture_open(&f, _i);
     store_value_init(&value);
-    store_put_delete_record(f.batch, 9, &row);
-    fixture_write(&f, false);
-    assert_ok(store_get_delete_record(f.store, NULL, 9, 77, &value, &got));
-    ck_assert_uint_eq(got.log_index, 77);
+
+    store_put_delete_record(f.batch, RECORDS_SLOT, &row);
+    fixture_write(&f, /* sync */ false);
+
+    assert_ok(store_get_delete_record(f.store, NULL, RECORDS_SLOT, row.log_index, &value, &got));
+    ck_assert_uint_eq(got.log_index, row.log_index);
     ck_assert_uint_eq(got.deleted_at_ms, row.deleted_at_ms);
     ck_assert(channel_is_equal(got.channel, row.channel));
-    ck_assert_uint_eq(got.ranges_count, 3);
+    ck_assert_uint_eq(got.ranges_count, ARRAY_LEN(ranges));
     ck_assert_mem_eq(got.ranges, ranges, sizeof(ranges));
-    ck_assert_uint_eq(got.deleted_count, 101);
-    ck_assert_uint_eq(got.already_deleted, 2);
+    ck_assert_uint_eq(got.deleted_count, row.deleted_count);
+    ck_assert_uint_eq(got.already_deleted, row.already_deleted);
     assert_bytes(got.origin.operator_name, row.origin.operator_name);
     assert_bytes(got.origin.reason, row.origin.reason);
     assert_bytes(got.origin.request_id, row.origin.request_id);
-    store_remove_delete_record(f.batch, 9, &row);
-    fixture_write(&f, false);
-    assert_err(store_get_delete_record(f.store, NULL, 9, 77, &value, &got), ERR_NOT_FOUND);
-    struct channel channel = channel_of(2, "x");
-    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, &channel, 0, UINT64_MAX)), "");
+
+    /* Its removal also takes it out of the channel's index. */
+    store_remove_delete_record(f.batch, RECORDS_SLOT, &row);
+    fixture_write(&f, /* sync */ false);
+    assert_err(store_get_delete_record(f.store, NULL, RECORDS_SLOT, row.log_index, &value, &got), ERR_NOT_FOUND);
+    ck_assert_str_eq(records_between(&f, &row.channel, 0, UINT64_MAX), "");
     store_value_done(&value);
     fixture_done(&f);
 }
@@ -173,25 +184,31 @@ END_TEST
 
 START_TEST(delete_log_is_read_by_index_and_by_channel)
 {
+    enum { RECORDS = 6, INDEX_STEP = 10 };
+    const struct channel x = channel_of(2, "x"), xy = channel_of(2, "xy");
+    const struct range range = {5, 6};
     struct fixture f;
     fixture_open(&f, _i);
-    const struct range range = {5, 6};
-    for (uint64_t i = 1; i <= 6; i++) {
-        struct row_delete_record row = record_of(i * 10, channel_of(2, i % 2 ? "x" : "xy"), &range, 1);
-        store_put_delete_record(f.batch, 9, &row);
+
+    /* Two channels take turns, and one name begins with the other. A neighbouring slot has a record too. */
+    for (uint64_t i = 1; i <= RECORDS; i++) {
+        struct row_delete_record row = record_of(i * INDEX_STEP, i % 2 ? x : xy, &range, 1);
+        store_put_delete_record(f.batch, RECORDS_SLOT, &row);
     }
-    struct row_delete_record other = record_of(15, channel_of(2, "x"), &range, 1);
-    store_put_delete_record(f.batch, 8, &other);
-    fixture_write(&f, false);
-    struct channel x = channel_of(2, "x"), xy = channel_of(2, "xy");
-    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, NULL, 0, UINT64_MAX)), "10,20,30,40,50,60");
-    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, NULL, 20, 50)), "20,30,40,50");
-    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, &x, 0, UINT64_MAX)), "10,30,50");
-    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, &xy, 21, 40)), "40");
-    struct store_iter *iter = store_iter_delete_log(f.store, NULL, 9, &xy, 0, UINT64_MAX);
+    struct row_delete_record other = record_of(INDEX_STEP + INDEX_STEP / 2, x, &range, 1);
+    store_put_delete_record(f.batch, RECORDS_SLOT - 1, &other);
+    fixture_write(&f, /* sync */ false);
+
+    ck_assert_str_eq(records_between(&f, NULL, 0, UINT64_MAX), "10,20,30,40,50,60");
+    ck_assert_str_eq(records_between(&f, NULL, 20, 50), "20,30,40,50");
+    ck_assert_str_eq(records_between(&f, &x, 0, UINT64_MAX), "10,30,50");
+    ck_assert_str_eq(records_between(&f, &xy, 21, 40), "40");
+
+    /* The channel's index leads to the whole record. */
+    struct store_iter *iter = store_iter_delete_log(f.store, NULL, RECORDS_SLOT, &xy, 0, UINT64_MAX);
     ck_assert(store_iter_next(iter));
     ck_assert(channel_is_equal(store_iter_channel(iter), xy));
-    ck_assert_uint_eq(store_iter_delete_record(iter)->ranges[0].end, 6);
+    ck_assert_uint_eq(store_iter_delete_record(iter)->ranges[0].end, range.end);
     assert_ok(store_iter_done(iter));
     fixture_done(&f);
 }

@@ -126,27 +126,40 @@ static void expect_refusal(struct fixture *f, const struct wal *wal, const char 
     assert_ok(fixture_try(f));
 }
 
+struct row_counts {
+    int of_delete_log, others;
+};
+
+/* Does not count the rows of STORE_DEFAULT. */
+static struct row_counts count_rows_in(struct fixture *f, enum rocks_column_family cf)
+{
+    struct row_counts ret = {0};
+    struct rocks *rocks = rocks_of(f->store->engine);
+    rocksdb_readoptions_t *options = rocks_scan_options_new(NULL);
+    rocksdb_iterator_t *rows = rocksdb_create_iterator_cf(rocks->db, options, rocks->handles[cf]);
+    for (rocksdb_iter_seek_to_first(rows); rocksdb_iter_valid(rows); rocksdb_iter_next(rows)) {
+        char family = rocksdb_iter_key(rows, &(size_t){0})[0];
+        ret.of_delete_log += family == STORE_DELETE_LOG;
+        ret.others += family != STORE_DELETE_LOG && family != STORE_DEFAULT;
+    }
+    rocksdb_iter_destroy(rows);
+    rocksdb_readoptions_destroy(options);
+    return ret;
+}
+
 START_TEST(only_the_delete_log_is_in_its_column_family)
 {
+    enum { ROWS_OF_A_DELETE = 3 }; /* the record, and a row in each index */
     struct fixture f;
     open_with_messages(&f, ON_ROCKS);
-    store_put_edit(f.batch, SLOT, ROOM, 2, &(struct row_edit){.log_index = 1});
-    apply_delete(&f, 1, false);
 
-    struct rocks *rocks = rocks_of(f.store->engine);
+    store_put_edit(f.batch, SLOT, ROOM, /* seq */ 2, &(struct row_edit){.log_index = 1});
+    apply_delete(&f, 1, /* sync */ false);
+
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
-        int of_delete_log = 0, others = 0;
-        rocksdb_readoptions_t *options = rocks_scan_options_new(NULL);
-        rocksdb_iterator_t *rows = rocksdb_create_iterator_cf(rocks->db, options, rocks->handles[cf]);
-        for (rocksdb_iter_seek_to_first(rows); rocksdb_iter_valid(rows); rocksdb_iter_next(rows)) {
-            char family = rocksdb_iter_key(rows, &(size_t){0})[0];
-            of_delete_log += family == STORE_DELETE_LOG;
-            others += family != STORE_DELETE_LOG && family != STORE_DEFAULT;
-        }
-        rocksdb_iter_destroy(rows);
-        rocksdb_readoptions_destroy(options);
-        ck_assert_int_eq(of_delete_log, cf == ROCKS_DELETE_LOG ? 3 : 0); /* the record, and a row in each index */
-        ck_assert_int_eq(others > 0, cf == ROCKS_DEFAULT);
+        struct row_counts rows = count_rows_in(&f, cf);
+        ck_assert_int_eq(rows.of_delete_log, cf == ROCKS_DELETE_LOG ? ROWS_OF_A_DELETE : 0);
+        ck_assert_int_eq(rows.others > 0, cf == ROCKS_DEFAULT);
     }
     fixture_done(&f);
 }
@@ -556,6 +569,7 @@ START_TEST(a_dropped_delete_log_is_noticed)
     struct fixture f;
     char *error = NULL;
     open_with_messages(&f, ON_ROCKS);
+
     struct rocks *rocks = rocks_of(f.store->engine);
     rocksdb_drop_column_family(rocks->db, rocks->handles[ROCKS_DELETE_LOG], &error);
     ck_assert_msg(error == NULL, "%s", error);
