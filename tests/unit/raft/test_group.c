@@ -308,6 +308,19 @@ START_TEST(an_idle_group_writes_nothing)
 }
 END_TEST
 
+/* A probe would limit the peer to one packet at a time. */
+START_TEST(a_peer_that_has_not_restarted_is_not_probed_again)
+{
+    start_three_led_by_1();
+
+    raft_tick(raft_of(1), HEARTBEAT_TICKS);
+
+    while (group_settle_once(&group))
+        ck_assert_int_eq(progress_of(1, 2).state, RAFT_REPLICATE);
+    group_done(&group);
+}
+END_TEST
+
 enum { UNCOMMITTED_MAX_BYTES = 1000, ENTRY_MAX_BYTES = 5 * UNCOMMITTED_MAX_BYTES };
 
 static void start_with_small_limits(void)
@@ -980,18 +993,18 @@ Suite *suite_group(void)
         a_forgotten_leader_is_replaced_before_any_timeout, a_pinned_timeout_ends_at_its_tick,
         a_restart_of_all_nodes_keeps_what_was_committed, entries_reach_all_nodes,
         a_long_stream_of_entries_reaches_all_nodes, a_follower_refuses_proposals, an_idle_group_writes_nothing,
-        too_large_an_entry_is_refused, uncommitted_bytes_are_limited, a_leader_that_does_not_apply_gets_a_backlog,
-        a_follower_gets_many_applied_entries, the_leader_detects_a_peer_that_lost_entries, a_read_needs_a_leader,
-        a_read_on_any_node_gets_the_commit_index, reads_fail_if_the_leader_is_cut_off,
-        a_single_voter_commits_and_reads_alone, a_read_of_a_single_voter_costs_no_packet,
-        a_read_of_a_learner_brings_it_the_commit_index, only_the_leader_transfers_and_only_to_another_member,
-        a_transfer_replaces_an_active_leader, a_transfer_to_an_unreachable_node_times_out,
-        a_leader_that_may_not_lead_transfers, the_last_choice_campaigns_after_the_others,
-        a_change_needs_the_leader_and_other_valid_members, a_node_learns_then_votes_then_leaves,
-        a_single_voter_adds_a_second_one, a_joint_configuration_ends_once, a_leader_that_is_replaced_steps_down,
-        a_leaving_leader_steps_down_if_its_heir_is_removed, a_removed_leader_can_still_win_an_election,
-        a_leader_without_a_vote_stays_while_all_voters_are_quarantined, an_install_catches_up_a_follower,
-        an_install_that_is_not_needed_is_not_offered, a_second_offer_does_not_replace_a_running_install,
-        a_quarantined_node_neither_reads_nor_campaigns, a_quarantined_node_counts_until_others_allow_its_install,
-        a_quarantined_node_leads_only_to_hand_over_its_log);
+        a_peer_that_has_not_restarted_is_not_probed_again, too_large_an_entry_is_refused, uncommitted_bytes_are_limited,
+        a_leader_that_does_not_apply_gets_a_backlog, a_follower_gets_many_applied_entries,
+        the_leader_detects_a_peer_that_lost_entries, a_read_needs_a_leader, a_read_on_any_node_gets_the_commit_index,
+        reads_fail_if_the_leader_is_cut_off, a_single_voter_commits_and_reads_alone,
+        a_read_of_a_single_voter_costs_no_packet, a_read_of_a_learner_brings_it_the_commit_index,
+        only_the_leader_transfers_and_only_to_another_member, a_transfer_replaces_an_active_leader,
+        a_transfer_to_an_unreachable_node_times_out, a_leader_that_may_not_lead_transfers,
+        the_last_choice_campaigns_after_the_others, a_change_needs_the_leader_and_other_valid_members,
+        a_node_learns_then_votes_then_leaves, a_single_voter_adds_a_second_one, a_joint_configuration_ends_once,
+        a_leader_that_is_replaced_steps_down, a_leaving_leader_steps_down_if_its_heir_is_removed,
+        a_removed_leader_can_still_win_an_election, a_leader_without_a_vote_stays_while_all_voters_are_quarantined,
+        an_install_catches_up_a_follower, an_install_that_is_not_needed_is_not_offered,
+        a_second_offer_does_not_replace_a_running_install, a_quarantined_node_neither_reads_nor_campaigns,
+        a_quarantined_node_counts_until_others_allow_its_install, a_quarantined_node_leads_only_to_hand_over_its_log);
 }
