@@ -24,7 +24,7 @@ call_handler *const node_call_table[NODE_CALL_KINDS] = {
     [NODE_CALL_PLACEMENT] = member_placement,
     [NODE_CALL_ANNOUNCE] = member_handle_announcement,
     [NODE_CALL_GONE] = replica_answer_has_left,
-    [NODE_CALL_JOB] = node_request_call,
+    [NODE_CALL_QUESTION] = node_request_call,
 };
 
 void node_receive(struct node *node, const struct raft_packet *packet)

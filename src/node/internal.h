@@ -49,7 +49,7 @@ void node_update_clock(struct node *node);
 extern call_handler *const node_call_table[NODE_CALL_KINDS];
 
 /* ---- node_requests.c ------------------------------------------------------------------------- */
-/* Answers a request to one particular node (NODE_CALL_JOB), or forwards it if call->job.node is another node. The
+/* Answers a request to one particular node (NODE_CALL_QUESTION), or forwards it if call->question.node is another node. The
  * request concerns no slot, but every call must name one, so callers use slot 0. `group` is that slot. */
 void node_request_call(struct group *group, struct node_call *call);
 

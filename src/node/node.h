@@ -181,8 +181,8 @@ enum node_call_kind {
     NODE_CALL_MEMBER,    /* changes the nodes of the cluster; command is from node_member_encode */
     NODE_CALL_PLACEMENT, /* returns which nodes hold each slot now, and which ones should */
     NODE_CALL_ANNOUNCE,  /* between nodes: announces the member table and the leaders */
-    /* Asks one node about its jobs, alarms, report or purges (enum node_job_ask). slot must be 0 */
-    NODE_CALL_JOB,
+    /* Asks one node about its jobs, alarms, report or purges (enum node_question). slot must be 0 */
+    NODE_CALL_QUESTION,
     NODE_CALL_GONE, /* between nodes: asks the leader whether a node may remove its replica */
     NODE_CALL_KINDS
 };
@@ -300,8 +300,8 @@ struct node_call {
             uint64_t index, term; /* the log entry at which digests are computed; set by the leader */
         } check;
         struct {
-            node_id node; /* the node that has the replica or the job; JOB: 0 means this node */
-        } full_sync, job, gone;
+            node_id node; /* the node that has the replica or is asked; QUESTION: 0 means this node */
+        } full_sync, question, gone;
     };
 
     /* set before on_done */

@@ -6,7 +6,7 @@
  * A request for another node is forwarded directly to that node, at most once, as a CALL_ADMIN request. No slot needs
  * to have a leader.
  *
- * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a family of rows, or
+ * Request: u8 kind (enum node_question), then a text with a length prefix: an id, the name of a family of rows, or
  * the kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
 #include <stdio.h>
 
@@ -22,20 +22,20 @@ static enum err clear_alarm(struct node *node, struct bytes slug, struct why *wh
     return why_set(why, ERR_NOT_FOUND, "unknown kind of alarm");
 }
 
-/* Carries out a request of any kind (enum node_job_ask) except NODE_JOB_ASK_ATTEST. Appends the response to out. */
+/* Carries out a request of any kind (enum node_question) except NODE_QUESTION_ATTEST. Appends the response to out. */
 static enum err dispatch_request(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
 {
-    if (kind == NODE_JOB_ASK_CLEAR_ALARM)
+    if (kind == NODE_QUESTION_CLEAR_ALARM)
         return clear_alarm(node, text, why);
 
-    if (kind == NODE_JOB_ASK_REPORT) {
+    if (kind == NODE_QUESTION_REPORT) {
         struct node_report report;
         node_get_report(node, &node->scratch, &report);
         node_report_encode(out, &report);
         return OK;
     }
 
-    return jobs_answer(node, (enum node_job_ask)kind, text, out, why);
+    return jobs_answer(node, (enum node_question)kind, text, out, why);
 }
 
 /* Decodes a request that is for this node, carries it out, and ends the call with the answer. */
@@ -48,7 +48,7 @@ static void answer_request(struct group *group, struct node_call *call)
 
     bool is_well_formed = reader_is_done(&reader) && text.len <= JOBS_REQUEST_TEXT_MAX;
 
-    if (is_well_formed && kind == NODE_JOB_ASK_ATTEST && !attest_ensure_rows(group, call, text))
+    if (is_well_formed && kind == NODE_QUESTION_ATTEST && !attest_ensure_rows(group, call, text))
         return;
 
     struct buf out = BUF_INIT;
@@ -56,9 +56,9 @@ static void answer_request(struct group *group, struct node_call *call)
     enum err err;
     if (!is_well_formed)
         err = ERR_BAD_FORMAT;
-    else if (kind == NODE_JOB_ASK_ATTEST)
+    else if (kind == NODE_QUESTION_ATTEST)
         err = attest(node, text, &out, &why);
-    else if (kind < NODE_JOB_ASKS)
+    else if (kind < NODE_QUESTIONS)
         err = dispatch_request(node, kind, text, &out, &why);
     else
         err = ERR_NOT_SUPPORTED;
@@ -75,20 +75,20 @@ void node_request_call(struct group *group, struct node_call *call)
     struct node *node = group->node;
     char text[160];
 
-    if (call->priv.is_remote || call->job.node == 0 || call->job.node == node->options.id) {
+    if (call->priv.is_remote || call->question.node == 0 || call->question.node == node->options.id) {
         answer_request(group, call);
         return;
     }
 
-    if (node_find_peer(node, call->job.node) == NULL) {
+    if (node_find_peer(node, call->question.node) == NULL) {
         (void)snprintf(text, sizeof(text), "there is no node %" PRIu64 " in this cluster: GET /v1/cluster lists them",
-                       call->job.node);
+                       call->question.node);
         waiter_finish(node, call, ERR_NOT_FOUND, text);
         return;
     }
-    if (!forward_call(group, call, call->job.node)) {
+    if (!forward_call(group, call, call->question.node)) {
         (void)snprintf(text, sizeof(text), "cannot reach node %" PRIu64 " from here: retry, or send the request to it",
-                       call->job.node);
+                       call->question.node);
         waiter_finish(node, call, ERR_BUSY, text);
     }
 }

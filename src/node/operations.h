@@ -82,21 +82,21 @@ uint32_t node_list_jobs(struct node *node, struct arena *arena, struct node_job 
  * Errors: ERR_NOT_FOUND, ERR_CONFLICT  it has ended */
 MUST_USE enum err node_cancel_job(struct node *node, struct bytes id, struct why *why);
 
-/* ---- jobs of other nodes: NODE_CALL_JOB (job_requests.c) ------------------------------------- */
-/* Set call.job.node to the node, and call.command to the result of node_job_ask_encode. Errors besides
+/* ---- jobs of other nodes: NODE_CALL_QUESTION (job_requests.c) ------------------------------------- */
+/* Set call.question.node to the node, and call.command to the result of node_question_encode. Errors besides
  * those above: ERR_NOT_FOUND (there is no such node), ERR_BUSY (it cannot be reached),
  * ERR_BAD_FORMAT, ERR_NOT_SUPPORTED (its build does not know the request) */
-enum node_job_ask {
-    NODE_JOB_ASK_GET,         /* text: id of the job. Decode the answer with node_job_answer_decode */
-    NODE_JOB_ASK_CANCEL,      /* text and answer as for GET */
-    NODE_JOB_ASK_COMPACT,     /* text: a family of rows, "": all. Answer: id of the new job */
-    NODE_JOB_ASK_ATTEST,      /* text: id of a delete or a delete job. Decode the answer with node_attested_decode */
-    NODE_JOB_ASK_REPORT,      /* no text. Decode the answer with node_report_decode (report.h) */
-    NODE_JOB_ASK_CLEAR_ALARM, /* text: the slug of the alarm. The answer is empty. Errors: as node_clear_alarm */
-    NODE_JOB_ASKS
+enum node_question {
+    NODE_QUESTION_GET,         /* text: id of the job. Decode the answer with node_job_answer_decode */
+    NODE_QUESTION_CANCEL,      /* text and answer as for GET */
+    NODE_QUESTION_COMPACT,     /* text: a family of rows, "": all. Answer: id of the new job */
+    NODE_QUESTION_ATTEST,      /* text: id of a delete or a delete job. Decode the answer with node_attested_decode */
+    NODE_QUESTION_REPORT,      /* no text. Decode the answer with node_report_decode (report.h) */
+    NODE_QUESTION_CLEAR_ALARM, /* text: the slug of the alarm. The answer is empty. Errors: as node_clear_alarm */
+    NODE_QUESTIONS
 };
 /* Encodes a request for call.command. The caller owns the returned reference. */
-struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text);
+struct blob *node_question_encode(enum node_question what, struct bytes text);
 /* Decodes a job; its items and strings are allocated in arena. Returns false if the answer is malformed or from a
  * newer build. */
 bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct node_job *ret);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A node's *report*: what only this node knows about itself. Any node can ask another for its report
- * (NODE_JOB_ASK_REPORT), and so answer for the whole cluster. Thread: any. */
+ * (NODE_QUESTION_REPORT), and so answer for the whole cluster. Thread: any. */
 #ifndef NODE_REPORT_H
 #define NODE_REPORT_H
 

@@ -499,8 +499,8 @@ static struct blob *asked_of(enum node_call_kind kind, uint32_t number)
         return test_append("c", "said", NULL);
     if (kind == NODE_CALL_MEMBER)
         return node_member_encode(&change);
-    if (kind == NODE_CALL_JOB)
-        return node_job_ask_encode((enum node_job_ask)(number % NODE_JOB_ASKS), BYTES_NONE);
+    if (kind == NODE_CALL_QUESTION)
+        return node_question_encode((enum node_question)(number % NODE_QUESTIONS), BYTES_NONE);
     if (kind == NODE_CALL_ANNOUNCE) /* revision, leaders, no table */
         return blob_copy(bytes_of("\1\0\0\0\0\0\0\0\0\0", 10));
     return NULL;

@@ -145,7 +145,7 @@ void alarm_clear_run(struct request *req)
     /* Only the node that raised an alarm can clear it. If that is another node, forward the request to it. Alarms have
      * no call of their own for that, and borrow the one that asks a node about its background jobs. */
     if (owner != node_self(node)) {
-        jobs_prepare_ask(req, &req->call, owner, NODE_JOB_ASK_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
+        jobs_prepare_ask(req, &req->call, owner, NODE_QUESTION_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
         request_wait_calls(req, &req->call, 1, on_owner_cleared);
         return;
     }

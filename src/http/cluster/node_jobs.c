@@ -47,16 +47,16 @@ static bool is_other_node(const struct request *req, node_id node)
     return node != 0 && node != node_self(http_node(req->http));
 }
 
-void jobs_prepare_ask(struct request *req, struct node_call *call, node_id node, enum node_job_ask what,
+void jobs_prepare_ask(struct request *req, struct node_call *call, node_id node, enum node_question what,
                       struct bytes text)
 {
-    request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
-    call->job.node = node;
-    call->command = node_job_ask_encode(what, text);
+    request_prepare_call(req, call, NODE_CALL_QUESTION, /* slot */ 0);
+    call->question.node = node;
+    call->command = node_question_encode(what, text);
 }
 
 /* Sends a request about a job to its owner, and runs next when the answer or an error is in req->call. */
-static void ask_owner(struct request *req, node_id owner, enum node_job_ask what, struct bytes text,
+static void ask_owner(struct request *req, node_id owner, enum node_question what, struct bytes text,
                       request_handler *next)
 {
     jobs_prepare_ask(req, &req->call, owner, what, text);
@@ -84,12 +84,12 @@ static void on_owner_returned_job(struct request *req)
         return;
 
     if (node_job_answer_decode(answer, &req->arena, &job)) {
-        reply_with_job(req, req->call.job.node, &job);
+        reply_with_job(req, req->call.question.node, &job);
         return;
     }
 
     why_set(&why, ERR_NOT_SUPPORTED, "node %u runs another version, and its answer cannot be read",
-            (unsigned)req->call.job.node);
+            (unsigned)req->call.question.node);
     reply_problem(req, ERR_NOT_SUPPORTED, &why);
 }
 
@@ -101,7 +101,7 @@ static void on_owner_began(struct request *req)
         jobs_reply_accepted(req, arena_string(&req->arena, id));
 }
 
-bool jobs_begin_elsewhere(struct request *req, const struct jvalue *body, enum node_job_ask what, struct bytes text,
+bool jobs_begin_elsewhere(struct request *req, const struct jvalue *body, enum node_question what, struct bytes text,
                           enum err *ret_err, struct why *why)
 {
     uint64_t node = node_self(http_node(req->http));
@@ -121,7 +121,7 @@ void node_jobs_show(struct request *req, uint64_t owner)
     struct node_job job;
 
     if (is_other_node(req, owner))
-        ask_owner(req, owner, NODE_JOB_ASK_GET, req->name, on_owner_returned_job);
+        ask_owner(req, owner, NODE_QUESTION_GET, req->name, on_owner_returned_job);
     else if (node_get_job(node, req->name, &req->arena, &job, &why) != OK)
         reply_problem(req, why.err, &why);
     else
@@ -133,7 +133,7 @@ void node_jobs_cancel(struct request *req, uint64_t owner)
     struct why why = {.err = OK};
 
     if (is_other_node(req, owner))
-        ask_owner(req, owner, NODE_JOB_ASK_CANCEL, req->name, on_owner_returned_job);
+        ask_owner(req, owner, NODE_QUESTION_CANCEL, req->name, on_owner_returned_job);
     else if (node_cancel_job(http_node(req->http), req->name, &why) != OK)
         reply_problem(req, why.err, &why);
     else
@@ -201,7 +201,7 @@ void compaction_run(struct request *req)
     if (err == OK)
         err = json_fields_name(body, "family", &family, &why);
 
-    if (err == OK && jobs_begin_elsewhere(req, body, NODE_JOB_ASK_COMPACT, family, &err, &why))
+    if (err == OK && jobs_begin_elsewhere(req, body, NODE_QUESTION_COMPACT, family, &err, &why))
         return;
 
     if (err == OK)

@@ -53,7 +53,7 @@ static void on_reports_answered(struct request *req)
     struct reports *reports = &collection->reports;
     for (uint32_t i = 0; i < req->calls_count; i++)
         for (uint32_t node_index = 0; node_index < reports->count; node_index++)
-            if (reports->nodes[node_index].node == req->calls[i].job.node)
+            if (reports->nodes[node_index].node == req->calls[i].question.node)
                 take_answer(req, &req->calls[i], &reports->nodes[node_index]);
     collection->next(req, reports);
 }
@@ -85,7 +85,7 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
         if (nodes[i].failure != NULL)
             continue;
 
-        jobs_prepare_ask(req, &calls[calls_count], peer->id, NODE_JOB_ASK_REPORT, /* text */ BYTES_NONE);
+        jobs_prepare_ask(req, &calls[calls_count], peer->id, NODE_QUESTION_REPORT, /* text */ BYTES_NONE);
 
         /* By default a call ends at the request's deadline, which may be near. Give the node the full time to
          * answer. */

@@ -121,9 +121,9 @@ static void ask_nodes(struct request *req)
 
     for (uint32_t i = 0; i < issuing->cluster.peers_count; i++) {
         struct node_call *call = &issuing->calls[i];
-        request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
-        call->job.node = issuing->cluster.peers[i].id;
-        call->command = node_job_ask_encode(NODE_JOB_ASK_ATTEST, req->name);
+        request_prepare_call(req, call, NODE_CALL_QUESTION, /* slot */ 0);
+        call->question.node = issuing->cluster.peers[i].id;
+        call->command = node_question_encode(NODE_QUESTION_ATTEST, req->name);
         call->deadline_ms = req->timeout_start_ms + ANSWER_TIMEOUT_MS;
     }
     request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, reply_or_ask_again);

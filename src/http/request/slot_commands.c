@@ -125,9 +125,9 @@ static void send_round(struct request *req)
     send_to_pending(req);
 }
 
-/* Sets *ret_group_size to the number of slots in a round, which is lower for a large command, and reserves the memory
+/* Sets *ret_round_size to the number of slots in a round, which is lower for a large command, and reserves the memory
  * for that many copies of the command. */
-static enum err reserve_round_memory(struct request *req, const struct command *command, uint32_t *ret_group_size,
+static enum err reserve_round_memory(struct request *req, const struct command *command, uint32_t *ret_round_size,
                                      struct why *why)
 {
     /* Encode the command only to learn its size. */
@@ -136,9 +136,9 @@ static enum err reserve_round_memory(struct request *req, const struct command *
     blob_unref(encoded);
 
     uint32_t max_round_size = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
-    *ret_group_size = (uint32_t)MIN(max_round_size, MAX(HTTP_COMMAND_BYTES_AT_ONCE / command_bytes, 1));
-    uint64_t calls_bytes = *ret_group_size * sizeof(struct node_call);
-    uint64_t commands_bytes = *ret_group_size * command_bytes;
+    *ret_round_size = (uint32_t)MIN(max_round_size, MAX(HTTP_COMMAND_BYTES_AT_ONCE / command_bytes, 1));
+    uint64_t calls_bytes = *ret_round_size * sizeof(struct node_call);
+    uint64_t commands_bytes = *ret_round_size * command_bytes;
     return request_reserve(req, calls_bytes + commands_bytes, why);
 }
 

@@ -243,7 +243,7 @@ static enum err check_layout(const struct header_block_scan *block, const char *
     bool only_reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0;
     if (may_be_cut && !only_reads)
         return why_set(why, ERR_BAD_REQUEST,
-                       "the head must not have folded lines, NULs, or several blanks after a "
+                       "the headers must not have folded lines, NULs, or several blanks after a "
                        "colon or in the request line");
     return OK;
 }

@@ -43,7 +43,7 @@ static void argument_fields(struct codec *codec, struct node_call *call)
     case NODE_CALL_MEMBER:
     case NODE_CALL_PLACEMENT:
     case NODE_CALL_ANNOUNCE:
-    case NODE_CALL_JOB:
+    case NODE_CALL_QUESTION:
         /* These have no arguments, or carry them in call->command, which the caller encodes. */
         break;
     case NODE_CALL_COMMAND:

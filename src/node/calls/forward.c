@@ -86,8 +86,8 @@ void forward_lost(struct node *node, node_id peer)
             query_ask_another(node_group(node, call->slot), call, "the link to it broke");
         } else {
             waiter_finish(node, call, ERR_OUTCOME_UNKNOWN,
-                          call->kind == NODE_CALL_JOB ? "the link to that node broke before it answered"
-                                                      : "the link to the leader broke before it answered");
+                          call->kind == NODE_CALL_QUESTION ? "the link to that node broke before it answered"
+                                                           : "the link to the leader broke before it answered");
         }
     }
 }
@@ -103,7 +103,7 @@ void forward_leader_changed(struct group *group)
         struct node_call *call = CALL_OF(item);
         if (call->slot != group->slot || call->priv.forwarded_to == group->leader)
             continue;
-        if (call->kind == NODE_CALL_JOB) /* it is for one node, whoever leads */
+        if (call->kind == NODE_CALL_QUESTION) /* it is for one node, whoever leads */
             continue;
 
         if (call->kind == NODE_CALL_READ)
@@ -161,8 +161,8 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     }
 
     enum err err = response->err;
-    /* A NODE_CALL_JOB and a part of a fan-out are for one particular node, so they cannot be retried elsewhere. */
-    bool is_for_leader = call->kind != NODE_CALL_JOB && !call->priv.is_part;
+    /* A NODE_CALL_QUESTION and a part of a fan-out are for one particular node, so they cannot be retried elsewhere. */
+    bool is_for_leader = call->kind != NODE_CALL_QUESTION && !call->priv.is_part;
 
     bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
     if (is_for_leader && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {

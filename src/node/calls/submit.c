@@ -19,13 +19,14 @@ static enum err refuse(struct node_call *call, enum err err, const char *text, s
 
 static bool has_command(enum node_call_kind kind)
 {
-    return kind == NODE_CALL_COMMAND || kind == NODE_CALL_MEMBER || kind == NODE_CALL_ANNOUNCE || kind == NODE_CALL_JOB;
+    return kind == NODE_CALL_COMMAND || kind == NODE_CALL_MEMBER || kind == NODE_CALL_ANNOUNCE ||
+           kind == NODE_CALL_QUESTION;
 }
 
 static bool must_name_slot_0(enum node_call_kind kind)
 {
     return kind == NODE_CALL_MEMBER || kind == NODE_CALL_PLACEMENT || kind == NODE_CALL_ANNOUNCE ||
-           kind == NODE_CALL_JOB;
+           kind == NODE_CALL_QUESTION;
 }
 
 static bool is_well_formed(const struct node *node, const struct node_call *call)
@@ -57,7 +58,7 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
 
     /* A backup was restored while the original cluster still exists. The two clusters must not both serve, so this node
      * has stopped serving and raised an alarm. Allow JOB calls: the operator needs them to list and clear alarms. */
-    if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
+    if (err == ERR_REPLACED && call->kind == NODE_CALL_QUESTION)
         return OK;
     if (err != OK)
         return refuse(call, err, /* text */ NULL, why);

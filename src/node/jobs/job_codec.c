@@ -8,7 +8,7 @@
 #include "node/report.h"
 #include "wire/limits.h"
 
-struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text)
+struct blob *node_question_encode(enum node_question what, struct bytes text)
 {
     struct buf buf = BUF_INIT;
     buf_put_u8(&buf, (uint8_t)what);

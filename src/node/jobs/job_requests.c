@@ -43,14 +43,14 @@ static enum err start_compaction(struct node *node, struct bytes text, struct bu
     return err;
 }
 
-enum err jobs_answer(struct node *node, enum node_job_ask ask, struct bytes text, struct buf *out, struct why *why)
+enum err jobs_answer(struct node *node, enum node_question ask, struct bytes text, struct buf *out, struct why *why)
 {
-    if (ask == NODE_JOB_ASK_COMPACT)
+    if (ask == NODE_QUESTION_COMPACT)
         return start_compaction(node, text, out, why);
 
     /* A request to cancel is answered like a request to get, with the job's new state. */
     struct node_job job;
-    enum err err = ask == NODE_JOB_ASK_CANCEL ? node_cancel_job(node, text, why) : OK;
+    enum err err = ask == NODE_QUESTION_CANCEL ? node_cancel_job(node, text, why) : OK;
     if (err == OK)
         err = node_get_job(node, text, &node->scratch, &job, why);
     if (err == OK)

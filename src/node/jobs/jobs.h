@@ -61,10 +61,10 @@ MUST_USE enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_
 void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why);
 
 enum { JOBS_REQUEST_TEXT_MAX = 255 };
-/* Gets or cancels the job with the id `text`, and appends it to out as jobs_encode does. For NODE_JOB_ASK_COMPACT,
+/* Gets or cancels the job with the id `text`, and appends it to out as jobs_encode does. For NODE_QUESTION_COMPACT,
  * starts a compaction of the family `text` (empty: all), and appends its id. text has at most JOBS_REQUEST_TEXT_MAX
  * bytes. Thread: loop */
-MUST_USE enum err jobs_answer(struct node *node, enum node_job_ask ask, struct bytes text, struct buf *out,
+MUST_USE enum err jobs_answer(struct node *node, enum node_question ask, struct bytes text, struct buf *out,
                               struct why *why);
 
 /* Appends the encoding of job to buf, for node_job_answer_decode. */

@@ -397,11 +397,11 @@ static struct blob *answer_of_owner(const struct node_call *call)
                            .items_count = 1};
     struct bytes question = blob_bytes(call->command);
     struct buf out = BUF_INIT;
-    if (question.data[0] == NODE_JOB_ASK_CANCEL)
+    if (question.data[0] == NODE_QUESTION_CANCEL)
         job.state = NODE_JOB_CANCELLED;
-    if (question.data[0] == NODE_JOB_ASK_REPORT)
+    if (question.data[0] == NODE_QUESTION_REPORT)
         node_report_encode(&out, &(struct node_report){.jobs = &job, .jobs_count = 1});
-    else if (question.data[0] == NODE_JOB_ASK_GET || question.data[0] == NODE_JOB_ASK_CANCEL)
+    else if (question.data[0] == NODE_QUESTION_GET || question.data[0] == NODE_QUESTION_CANCEL)
         jobs_encode(&out, &job);
     else
         buf_append_string(&out, job.id);
@@ -433,7 +433,7 @@ static void answer(struct node *node, struct node_call *call)
                             (unsigned long long)call->read.min_index, (unsigned long long)node->log_index);
     } else if (call->kind == NODE_CALL_MEMBER || call->kind == NODE_CALL_PLACEMENT) {
         call->answer = fake_placement();
-    } else if (call->kind == NODE_CALL_JOB) {
+    } else if (call->kind == NODE_CALL_QUESTION) {
         call->answer = answer_of_owner(call);
     } else if (call->kind != NODE_CALL_READ && call->kind != NODE_CALL_TRANSFER && call->kind != NODE_CALL_FULL_SYNC) {
         call->admin = new_admin(node, call);

@@ -395,7 +395,7 @@ START_TEST(names_the_nodes_without_a_report)
         ck_assert(client_has(&client, "\"unreachable\":[]"));
     }
     ck_assert(client_has(&client, "\"kind\":\"compaction\",\"state\":\"running\",\"node\":2,"));
-    fake_node_fail(node, NODE_CALL_JOB, ERR_OUTCOME_UNKNOWN, 0);
+    fake_node_fail(node, NODE_CALL_QUESTION, ERR_OUTCOME_UNKNOWN, 0);
     for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
         ck_assert_int_eq(ask("GET", paths[i], NULL, NULL), 200);
         ck_assert(client_has(&client, "\"unreachable\":[{\"node\":2,\"detail\":\"no answer in time\"}]"));
@@ -454,9 +454,9 @@ START_TEST(jobs_of_other_nodes)
     ck_assert_str_eq(client.body, "{\"id\":\"1-7-1\"}\n");
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":0}"), 400);
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":\"all\"}"), 400);
-    fake_node_fail(node, NODE_CALL_JOB, ERR_BUSY, 0);
+    fake_node_fail(node, NODE_CALL_QUESTION, ERR_BUSY, 0);
     ck_assert_int_eq(ask("GET", "/v1/jobs/3-1-1", NULL, NULL), 503);
-    fake_node_fail(node, NODE_CALL_JOB, ERR_NOT_FOUND, 0);
+    fake_node_fail(node, NODE_CALL_QUESTION, ERR_NOT_FOUND, 0);
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":9}"), 404);
     stop();
 }

@@ -158,11 +158,12 @@ enum err test_call_member(struct world *world, node_id id, struct test_call *cal
     return test_call_start(world, id, call, timeout_ms);
 }
 
-enum err test_call_job(struct world *world, node_id id, struct test_call *call, node_id to, enum node_job_ask what,
+enum err test_call_job(struct world *world, node_id id, struct test_call *call, node_id to, enum node_question what,
                        const char *text, uint64_t timeout_ms)
 {
-    *call = (struct test_call){
-        .call = {.kind = NODE_CALL_JOB, .job.node = to, .command = node_job_ask_encode(what, bytes_of_string(text))}};
+    *call = (struct test_call){.call = {.kind = NODE_CALL_QUESTION,
+                                        .question.node = to,
+                                        .command = node_question_encode(what, bytes_of_string(text))}};
     return test_call_start(world, id, call, timeout_ms);
 }
 

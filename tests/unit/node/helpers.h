@@ -52,7 +52,7 @@ enum err test_call_admin(struct world *world, node_id id, struct test_call *call
 enum err test_call_member(struct world *world, node_id id, struct test_call *call,
                           const struct node_member_change *change, uint64_t timeout_ms);
 /* A request about a job of node `to`. */
-enum err test_call_job(struct world *world, node_id id, struct test_call *call, node_id to, enum node_job_ask what,
+enum err test_call_job(struct world *world, node_id id, struct test_call *call, node_id to, enum node_question what,
                        const char *text, uint64_t timeout_ms);
 /* Starts call->call, which the caller has filled. */
 enum err test_call_start(struct world *world, node_id id, struct test_call *call, uint64_t timeout_ms);

@@ -146,7 +146,7 @@ static void step_everywhere(struct rig *rig, struct command_delete_job step)
 /* Asks `signer` for its part of the job's certificate, through node `at`. */
 static void start_asking(struct rig *rig, struct test_call *call, node_id at, node_id signer)
 {
-    ck_assert_int_eq(test_call_job(rig->world, at, call, signer, NODE_JOB_ASK_ATTEST, rig->job, TEST_CALL_MS), OK);
+    ck_assert_int_eq(test_call_job(rig->world, at, call, signer, NODE_QUESTION_ATTEST, rig->job, TEST_CALL_MS), OK);
 }
 
 static struct certificate_part part_of(struct rig *rig, node_id signer)

@@ -515,7 +515,7 @@ END_TEST
 
 /* ---- jobs of other nodes ------------------------------------------------------------------------ */
 
-static struct test_call ask(struct world *world, node_id id, node_id to, enum node_job_ask what, const char *text)
+static struct test_call ask(struct world *world, node_id id, node_id to, enum node_question what, const char *text)
 {
     struct test_call call;
     ck_assert_int_eq(test_call_job(world, id, &call, to, what, text, 3000), OK);
@@ -540,7 +540,7 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     struct arena arena;
     arena_init(&arena);
     world->machines[owner].is_background_stalled = true;
-    struct test_call call = ask(world, other, owner, NODE_JOB_ASK_COMPACT, "dedup");
+    struct test_call call = ask(world, other, owner, NODE_QUESTION_COMPACT, "dedup");
     ck_assert_int_eq(call.call.err, OK);
     char id[NODE_JOB_ID_BYTES];
     (void)snprintf(id, sizeof(id), "%.*s", (int)call.call.answer->len, (const char *)blob_bytes(call.call.answer).data);
@@ -548,16 +548,16 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     ck_assert_uint_eq(node_job_owner(bytes_of_string(id)), owner);
 
     struct node_job job, own;
-    call = ask(world, other, owner, NODE_JOB_ASK_GET, id);
+    call = ask(world, other, owner, NODE_QUESTION_GET, id);
     ck_assert_int_eq(call.call.err, OK);
     ck_assert(node_job_answer_decode(blob_bytes(call.call.answer), &arena, &job));
     ck_assert_int_eq(job.state, NODE_JOB_RUNNING);
     test_call_done(&call);
-    expect_err(ask(world, other, owner, NODE_JOB_ASK_COMPACT, ""), ERR_CONFLICT, id);
-    expect_err(ask(world, other, owner, NODE_JOB_ASK_COMPACT, "nonsense"), ERR_BAD_PARAMETER, "delete_log");
+    expect_err(ask(world, other, owner, NODE_QUESTION_COMPACT, ""), ERR_CONFLICT, id);
+    expect_err(ask(world, other, owner, NODE_QUESTION_COMPACT, "nonsense"), ERR_BAD_PARAMETER, "delete_log");
     world->machines[owner].is_background_stalled = false;
     world_run(world, 200);
-    call = ask(world, other, owner, NODE_JOB_ASK_GET, id);
+    call = ask(world, other, owner, NODE_QUESTION_GET, id);
     ck_assert_int_eq(call.call.err, OK);
     own = job_of(world, owner, id, &arena);
     ck_assert(node_job_answer_decode(blob_bytes(call.call.answer), &arena, &job));
@@ -579,7 +579,7 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     /* The report of a node has its jobs and alarms. */
     struct node_report report, at_owner;
     node_set_stale_credentials(world->machines[owner].node, "old files");
-    call = ask(world, other, owner, NODE_JOB_ASK_REPORT, "");
+    call = ask(world, other, owner, NODE_QUESTION_REPORT, "");
     answer = blob_bytes(call.call.answer);
     for (size_t len = 0; len < answer.len; len++)
         ck_assert(!node_report_decode(bytes_of(answer.data, len), &arena, &report));
@@ -592,15 +592,15 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     ck_assert_str_eq(report.jobs[0].id, id);
     ck_assert_str_eq(report.alarms[0].detail, "old files");
     test_call_done(&call);
-    expect_err(ask(world, other, owner, NODE_JOB_ASK_CLEAR_ALARM, "stale_credentials"), ERR_CONFLICT, "old files");
-    expect_err(ask(world, other, owner, NODE_JOB_ASK_CLEAR_ALARM, "nonsense"), ERR_NOT_FOUND, "unknown kind");
-    expect_err(ask(world, other, owner, NODE_JOB_ASK_CANCEL, id), ERR_CONFLICT, "has ended");
-    expect_err(ask(world, other, owner, NODE_JOB_ASK_GET, "1-1-99"), ERR_NOT_FOUND, "1-1-99");
-    expect_err(ask(world, other, 9, NODE_JOB_ASK_GET, "9-1-1"), ERR_NOT_FOUND, "no node 9");
+    expect_err(ask(world, other, owner, NODE_QUESTION_CLEAR_ALARM, "stale_credentials"), ERR_CONFLICT, "old files");
+    expect_err(ask(world, other, owner, NODE_QUESTION_CLEAR_ALARM, "nonsense"), ERR_NOT_FOUND, "unknown kind");
+    expect_err(ask(world, other, owner, NODE_QUESTION_CANCEL, id), ERR_CONFLICT, "has ended");
+    expect_err(ask(world, other, owner, NODE_QUESTION_GET, "1-1-99"), ERR_NOT_FOUND, "1-1-99");
+    expect_err(ask(world, other, 9, NODE_QUESTION_GET, "9-1-1"), ERR_NOT_FOUND, "no node 9");
     world_crash(world, owner, MEMDISK_KEEP_ALL);
     world_report_gone(world, owner);
     world_run(world, 3000);
-    call = ask(world, other, owner, NODE_JOB_ASK_GET, id);
+    call = ask(world, other, owner, NODE_QUESTION_GET, id);
     ck_assert_int_ne(call.call.err, OK); /* after its deadline, or because there is no link */
     test_call_done(&call);
     arena_done(&arena);

@@ -67,7 +67,7 @@ void exchange_end_wait(struct exchange *ex)
 
 void exchange_charge_answer(struct exchange *ex, struct node_call *call)
 {
-    if (call->kind == NODE_CALL_JOB && call->answer != NULL)
+    if (call->kind == NODE_CALL_QUESTION && call->answer != NULL)
         exchange_charge_wait(ex, call->answer->len);
     if (call->kind != NODE_CALL_READ || call->answer == NULL)
         return;
