@@ -271,9 +271,8 @@ static void report_changes(struct raft *raft, const struct outbox *out, struct r
  * the higher position that it had acknowledged, so that it is still in amnesia after a restart. */
 static struct raft_pos promised_pos(const struct raft *raft)
 {
-    struct raft_pos last = raft_log_last(&raft->log), acked = raft->promised;
-    bool is_behind = last.term < acked.term || (last.term == acked.term && last.index < acked.index);
-    return raft->amnesia && is_behind ? acked : last;
+    struct raft_pos last = raft_log_last(&raft->log);
+    return raft->amnesia && raft_pos_is_before(last, raft->promised) ? raft->promised : last;
 }
 
 void raft_take_update(struct raft *raft, struct raft_update *ret_update)

@@ -48,7 +48,7 @@ static void detect_amnesia(struct raft *raft, const struct raft_boot *boot)
     struct raft_pos last = raft_log_last(&raft->log), promised = boot->promised_last;
     bool vote_differs = boot->promised_vote != 0 && raft->vote != boot->promised_vote;
     bool lost_term_or_vote = boot->promised_term > raft->term || (boot->promised_term == raft->term && vote_differs);
-    bool lost_entries = promised.term > last.term || (promised.term == last.term && promised.index > last.index);
+    bool lost_entries = raft_pos_is_before(last, promised);
     if (!(lost_term_or_vote || lost_entries || boot->suspect_log))
         return;
 

@@ -166,6 +166,13 @@ static void finish_install(struct raft *raft)
         out->entries_count = 0;
         out->truncate_from = 0;
     }
+
+    /* A suspect replica accepts a target below entries that it has acknowledged, and may drop them here. Its amnesia
+     * must last until it has them again (R19). */
+    struct raft_pos last = raft_log_last(&raft->log);
+    if (raft->suspect && raft_pos_is_before(target, last) && raft_pos_is_before(raft->promised, last))
+        raft->promised = last;
+
     raft_log_install(&raft->log, target);
     member_install(raft, &raft->install);
     out->install_ends = true;

@@ -15,8 +15,7 @@ enum { GIVE_WAY_TICKS = 3 }; /* the least time that a node waits with its campai
  * durable yet count too. */
 static bool is_log_up_to_date(const struct raft *raft, struct raft_pos pos)
 {
-    struct raft_pos last = raft_log_last(&raft->log);
-    return pos.term > last.term || (pos.term == last.term && pos.index >= last.index);
+    return !raft_pos_is_before(pos, raft_log_last(&raft->log));
 }
 
 static void send_vote_reply(struct raft *raft, const struct raft_packet *packet, bool yes)

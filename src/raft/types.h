@@ -21,6 +21,12 @@ struct raft_pos {
     raft_index index;
 };
 
+/* Whether a log that ends at `one` is less up-to-date than a log that ends at `other` (thesis 3.6.1). */
+static inline bool raft_pos_is_before(struct raft_pos one, struct raft_pos other)
+{
+    return one.term < other.term || (one.term == other.term && one.index < other.index);
+}
+
 /* The members of a group; all arrays are ascending. The configuration is joint (thesis 4.3) if voters_old is not
  * empty. learners_next then lists the old voters that become learners when the joint configuration ends. */
 struct raft_config {

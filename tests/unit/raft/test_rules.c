@@ -567,6 +567,41 @@ START_TEST(a_damaged_log_may_lose_applied_entries)
 }
 END_TEST
 
+/* The leader has counted this node's copy of LAST for a commit, but has not applied that entry yet. */
+START_TEST(amnesia_lasts_until_the_entries_that_an_install_has_dropped_are_back)
+{
+    struct raft_boot boot = plain_boot();
+    boot.suspect_log = true;
+    boot.applied = boot.commit = LAST;
+    boot.promised_term = TERM;
+    boot.promised_last = (struct raft_pos){TERM, LAST};
+    boot.sizes = NULL;
+    start_from(boot);
+
+    struct raft_packet offer = offer_of(TERM, LAST - 1);
+    offer.term = TERM;
+    ask(offer);
+    finish_write();
+    raft_install_received(raft, SESSION, /* ok */ true);
+    take(RAFT_INSTALL_REPLY);
+    finish_write();
+
+    /* The node must not vote for a candidate that lacks LAST, also after a restart. */
+    ck_assert_uint_eq(status().last.index, LAST - 1);
+    ck_assert(status().amnesia);
+    ck_assert_uint_eq(update.promised.index, LAST);
+
+    const struct raft_entry entry = {.pos = {TERM, LAST}, .kind = RAFT_ENTRY_DATA};
+    struct raft_packet append = with_entry(append_after(TERM, LAST - 1), &entry);
+    append.term = TERM;
+    ask(append);
+    finish_write();
+
+    ck_assert(!status().amnesia);
+    raft_free(raft);
+}
+END_TEST
+
 START_TEST(a_removed_replica_does_not_go_back)
 {
     /* A removed replica has no rows, and the marker of an install that never ends. */
@@ -695,8 +730,8 @@ Suite *suite_rules(void)
         an_append_with_an_invalid_entry_is_ignored, a_node_that_lost_entries_neither_votes_nor_campaigns,
         amnesia_ends_when_the_lost_entries_are_durable, a_leader_that_knows_of_a_smaller_loss_does_not_shorten_amnesia,
         a_damaged_log_refuses_appends_and_deltas, a_full_install_repairs_a_damaged_log_once,
-        a_damaged_log_may_lose_applied_entries, a_removed_replica_does_not_go_back,
-        a_voter_does_not_go_back_with_a_second_install,
+        a_damaged_log_may_lose_applied_entries, amnesia_lasts_until_the_entries_that_an_install_has_dropped_are_back,
+        a_removed_replica_does_not_go_back, a_voter_does_not_go_back_with_a_second_install,
         during_an_install_a_node_votes_but_does_not_apply_campaign_or_read, an_install_continues_after_a_restart,
         an_idle_group_needs_little_memory);
 }
