@@ -715,6 +715,24 @@ START_TEST(a_forgotten_channel_returns_without_its_limits)
 }
 END_TEST
 
+START_TEST(a_forgotten_channel_stays_away_if_its_delete_was_asked_for_again)
+{
+    enum { MESSAGES = 20 };
+    begin();
+    send_some(MESSAGES);
+    sources[0] = past_backup(past, NULL);
+    forget_by_mistake();
+
+    /* The owner deletes the messages too. The channel is gone, so this leaves only a seal. */
+    const struct command_delete again = {room, &(struct range){1, MESSAGES}, .ranges_count = 1};
+    (void)past_apply(past, 0, (struct command){COMMAND_DELETE, .delete_ = again});
+    sources[1] = past_backup(past, &sources[0]);
+
+    assert_error(restore(2), ERR_NOT_FOUND, "brings no message back");
+    end();
+}
+END_TEST
+
 static void drop_ann(void)
 {
     const struct bytes ann = bytes_of_string("ann");
@@ -916,6 +934,7 @@ Suite *suite_cases(void)
         a_differential_backup_does_not_grow_with_older_erasures, a_lifted_block_does_not_return,
         an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
         a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name, a_forgotten_channel_returns_without_its_limits,
-        no_message_returns_in_front_of_an_older_one, a_differential_backup_does_not_grow_with_older_messages,
-        a_large_differential_backup_is_complete, a_sender_is_idle_only_while_her_messages_stay_deleted);
+        a_forgotten_channel_stays_away_if_its_delete_was_asked_for_again, no_message_returns_in_front_of_an_older_one,
+        a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete,
+        a_sender_is_idle_only_while_her_messages_stay_deleted);
 }
