@@ -489,6 +489,26 @@ START_TEST(a_cancelled_job_is_not_renewed)
 }
 END_TEST
 
+/* Otherwise the other slots would keep their rows of the job for another week after each renewal. */
+START_TEST(a_renewed_job_is_not_awaited_again)
+{
+    enum { JOB };
+    rig_open_memory(&rig);
+    begin(SLOT, JOB, name_of("user", JOB));
+    step(SLOT, DELETE_JOB_SPREAD, JOB);
+    step(SLOT, DELETE_JOB_END_HELD, JOB);
+    ck_assert_uint_eq(count_in(MSG_JOBS_AWAITED), 1);
+    prove(SLOT, rig.index[SLOT], rig.index[SLOT]);
+
+    /* The floor passes the job, which writes its row again, above the proof. */
+    rig_run(&rig, SLOT, (struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = rig.index[SLOT]});
+
+    ck_assert_uint_eq(count_in(MSG_JOBS_HELD), 1);
+    ck_assert_uint_eq(count_in(MSG_JOBS_AWAITED), 0);
+    rig_close(&rig);
+}
+END_TEST
+
 /* ---- what an ended job leaves ----------------------------------------------------------------- */
 
 /* Returns the row of the slot's first job. Its lists are valid until rig_clear. */
@@ -598,7 +618,7 @@ Suite *suite_jobs(void)
                       lists_have_the_unfinished_jobs, a_job_without_its_channel_id_knows_foreign_consumers,
                       a_job_finds_its_channel_id_in_its_own_records, the_pages_of_blocks_have_each_user_once,
                       a_block_ends_with_the_last_job_that_has_it, a_cancelled_job_is_not_renewed,
-                      a_job_that_loses_its_prefix_lists_its_channels,
+                      a_renewed_job_is_not_awaited_again, a_job_that_loses_its_prefix_lists_its_channels,
                       rows_from_after_its_beginning_do_not_fill_the_list_of_a_job,
                       only_a_job_that_removes_a_user_row_requests_a_purge_of_names);
 }
