@@ -19,7 +19,7 @@ from .trends import DedupRows, Trends
 
 BACKUP_DAYS = 8  # the schedule keeps a week of full backups
 # The name of a guest leaves after about 33 days: one for her message, 30 for its record, and two purges. A node looks
-# for old records every ten real seconds, which are at most 5 days here, and a late certificate keeps records for 7 more.
+# for old records every ten real seconds, which are at most 5 days here. A late certificate keeps records for 7 more.
 GUEST_DAYS = 48
 ROW_KINDS = ("channel", "message", "deleted", "delete", "user_channel", "delete_job")
 PROBES = {  # their cost must not grow
