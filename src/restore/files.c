@@ -16,6 +16,7 @@
 #include "base/alloc.h"
 #include "restore/restoring.h"
 #include "sys/file.h"
+#include "sys/process.h"
 
 enum { FREE_MIN_BYTES = 16 << 20 };
 
@@ -206,6 +207,9 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 {
     struct why fault = {0};
     int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC); /* does not wait for the writer of a FIFO */
+    if (fd < 0 && (errno == EMFILE || errno == ENFILE))     /* no fault of the file, so it must not be left out */
+        return system_error("read", path, why);
+
     enum err err = fd >= 0 ? check_usable(fd, &fault) : why_set(&fault, ERR_IO, "cannot read: %s", strerror(errno));
     *has_found_usable |= err == OK;
 
@@ -283,6 +287,7 @@ enum err restore_add_sources(struct restore_sources *sources, const char *path, 
 {
     struct stat status;
     bool is_stdin = strcmp(path, "-") == 0;
+    (void)process_raise_file_limit(); /* all sources stay open */
     if (!is_stdin && stat(path, &status) == 0 && S_ISDIR(status.st_mode))
         return add_directory(sources, path, why);
 

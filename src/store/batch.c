@@ -36,7 +36,7 @@ void store_batch_clear(struct store_batch *batch)
     raftlog_batch_clear(&batch->log);
     batch->bytes = 0;
     batch->count = batch->tombstones = batch->applied_count = 0;
-    batch->has_removals = false;
+    batch->has_removals = batch->is_copy = false;
 }
 
 /* Bytes that RocksDB needs for an operation in addition to its key and value. */
@@ -152,6 +152,7 @@ static enum err write_rows(struct store *store, struct store_batch *batch, bool 
         return err;
 
     remember_applied(store, batch);
+    store->engine->ops->count_write(store->engine, batch->bytes, batch->is_copy);
     atomic_fetch_add(&store->writes, 1);
     atomic_fetch_add(&store->synced_writes, sync);
     atomic_fetch_add(&store->written_bytes, batch->bytes);

@@ -77,6 +77,8 @@ struct engine_ops {
     /* Writes the rows in memory to tables. With `wait`, all earlier writes are durable when the call returns.
      * Errors: ERR_DISK_FULL  the table might not fit on the disk, so nothing was written */
     enum err (*flush)(struct engine *engine, bool wait, struct why *why);
+    /* Reports a written batch, so that the engine can choose the sizes of its tables. is_copy: see store_batch_put_raw. */
+    void (*count_write)(struct engine *engine, uint64_t bytes, bool is_copy);
     bool (*has_space)(struct engine *engine, uint64_t bytes); /* as store_has_space */
     /* As store_family_bytes. */
     uint64_t (*family_bytes)(struct engine *engine, enum store_family family);

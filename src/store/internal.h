@@ -64,6 +64,7 @@ struct store_batch {
     size_t bytes;
     uint32_t count, tombstones;
     bool has_removals;
+    bool is_copy;            /* has rows from store_batch_put_raw */
     struct applied *applied; /* owned; the applied positions that this batch writes */
     uint32_t applied_count, applied_capacity;
 };

@@ -259,6 +259,7 @@ void store_batch_put_raw(struct store_batch *batch, enum store_family family, st
     engine->ops->batch_put(engine, batch->rows, family, key, value);
     batch->bytes += key.len + value.len + OPERATION_BYTES;
     batch->count++;
+    batch->is_copy = true;
 }
 
 /* ---- iterators ---------------------------------------------------------------------------------- */

@@ -72,7 +72,8 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
 void store_message_key(uint32_t slot, struct channel channel, uint64_t seq, struct buf *ret);
 /* Parses the key of a message; returns false if `key` is malformed. *ret_channel points into `key`. */
 bool store_message_key_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq);
-/* Adds a row that is already encoded to the batch. It neither checks the row nor updates any index. */
+/* Adds a row that is already encoded to the batch. It neither checks the row nor updates any index. The store
+ * takes such rows for a copy that comes in the order of its keys, and makes larger tables for a long one. */
 void store_batch_put_raw(struct store_batch *batch, enum store_family family, struct bytes key, struct bytes value);
 
 /* ---- raw iterators -------------------------------------------------------------------------------

@@ -21,6 +21,7 @@
 #include "store/rocks.h"
 #include "sys/failpoint.h"
 #include "sys/file.h"
+#include "sys/process.h"
 
 struct rocks_iter {
     struct engine_iter iter;
@@ -211,6 +212,9 @@ static enum err convert_open_error(char *error, const char *path, struct why *wh
         err = why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL_TEXT "it ends before the tables do; " STORE_RESYNC_TEXT);
     else if (strstr(error, "No space left on device") != NULL)
         err = why_set(why, ERR_DISK_FULL, "the disk of '%s' is full: free some space and start again", path);
+    else if (strstr(error, "Too many open files") != NULL)
+        err =
+            why_set(why, ERR_IO, "Too many open files: raise the hard limit (ulimit -Hn) for the tables in '%s'", path);
     else if (is_corruption(error) || strstr(error, "Column family not found") != NULL)
         err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC_TEXT, error);
     else
@@ -303,12 +307,7 @@ static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bo
 static enum err rocks_write(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
-    size_t bytes;
     disable_perf_counters_once();
-
-    /* Count the written bytes, from which rocks_levels.c chooses the sizes of tables. */
-    (void)rocksdb_writebatch_data(writebatch_of(batch), &bytes);
-    atomic_fetch_add_explicit(&rocks->bytes_since_purge, bytes, memory_order_relaxed);
 
     mutex_lock(&rocks->write_lock);
     if (!atomic_load(&rocks->has_failed_write))
@@ -649,7 +648,7 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
      * only if the disk has room. If a purge has selected small tables and much was written since, return to the normal
      * size. Adjust the block cache to the memory that the open tables use. */
     rocks_update_auto_compactions(rocks);
-    rocks_levels_revert_if_many_writes(rocks);
+    rocks_levels_update(rocks);
     set_cache_capacity(rocks);
     rocks_count_tombstones(rocks);
 
@@ -975,6 +974,7 @@ static void load_damage_flag(struct rocks *rocks)
 static enum err rocks_open(struct engine *engine, const struct store_options *options, bool create, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
+    uint64_t file_limit = process_raise_file_limit(); /* every table stays open */
     rocks->cache_bytes = options->block_cache_bytes;
     rocks->is_read_only = options->read_only;
 
@@ -1008,7 +1008,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
         return err;
 
     set_cache_capacity(rocks);
-    rocks_levels_init(rocks);
+    rocks_levels_init(rocks, file_limit);
     rocks->default_read_options = read_options_new(/* snapshot */ NULL);
     if (options->read_only)
         return OK;
@@ -1055,6 +1055,7 @@ static const struct engine_ops rocks_ops = {
     .batch_delete = rocks_batch_delete,
     .batch_delete_range = rocks_batch_delete_range,
     .write = rocks_write,
+    .count_write = rocks_levels_count_write,
     .read_last_batch = rocks_read_last_batch,
     .snapshot_new = rocks_snapshot_new,
     .snapshot_free = rocks_snapshot_free,

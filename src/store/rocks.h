@@ -62,6 +62,9 @@ struct rocks {
     atomic_bool is_compacting_over;     /* see store_stop_compacting */
     struct rocks_levels levels;         /* the sizes in use; guarded by space.options_lock */
     _Atomic uint64_t bytes_since_purge; /* the size of the batches written since a purge last began */
+    uint64_t tables_max;                /* this store's share of the file descriptors */
+    _Atomic int64_t copy_surplus_bytes; /* by how much copies have lately exceeded other writes; it has a limit */
+    bool is_copying;                    /* guarded by space.options_lock */
     atomic_bool has_background_failure; /* writing the file `damage`, or changing a RocksDB option, has failed */
     /* The monotonic time at which the debt for slow reads (rocks_wait.c) is paid off; 0: there is none. */
     _Atomic uint64_t debt_paid_off_at_us;
@@ -238,18 +241,20 @@ MUST_USE enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes,
 MUST_USE enum err rocks_test_purge(struct rocks *rocks, struct why *why);
 
 /* rocks_levels.c. Chooses the sizes of levels and tables. */
-/* Every table stays open. So tables grow with the store, and take at most half of the 65,536 descriptors that a node
- * should have. */
+/* Every table stays open. So tables grow with the store, and take at most half of the descriptors of the process. This
+ * is half of the 65,536 that a node should have. */
 enum { ROCKS_TABLES_MAX = 32768 };
-/* Returns the size of tables for purges, in a store whose tables have all_bytes together. */
-uint64_t rocks_levels_table_bytes(uint64_t all_bytes);
-/* Records the sizes with which the database was opened: those for writes. */
-void rocks_levels_init(struct rocks *rocks);
+/* Return the size of tables for purges, and for copies, in a store whose tables have all_bytes together. */
+uint64_t rocks_levels_table_bytes(uint64_t all_bytes, uint64_t tables_max);
+uint64_t rocks_levels_copy_table_bytes(uint64_t all_bytes, uint64_t tables_max);
+/* Records the process's limit of open files, and the sizes with which the database was opened: those for writes. */
+void rocks_levels_init(struct rocks *rocks, uint64_t file_limit);
+void rocks_levels_count_write(struct engine *engine, uint64_t bytes, bool is_copy); /* as engine_ops.count_write */
 /* Chooses the sizes for a purge: the small ones, unless much was written since the last purge. */
 void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps); /* call it before a purge flushes */
 uint64_t rocks_levels_step_bytes(struct rocks *rocks); /* how much of a long range a purge compacts at a time */
-/* Returns to the sizes for writes once much has been written since the last purge. Call it regularly. */
-void rocks_levels_revert_if_many_writes(struct rocks *rocks);
+/* Chooses the sizes for writes or for copies, once much has been written since the last purge. Call it regularly. */
+void rocks_levels_update(struct rocks *rocks);
 
 /* Call it before a read. Returns true if the read must use only RocksDB's block cache, because this thread must not
  * wait and the disk has recently been slow. Otherwise it may start the thread's timer (rocks_wait.c), so call

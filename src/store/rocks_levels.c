@@ -1,16 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tunes RocksDB either for cheap writes or for cheap purges. The tuning decides what a purge costs, but not whether it
- * is complete.
+/* Tunes RocksDB for cheap writes, for cheap purges, or for few tables. The tuning decides what a purge costs, but not
+ * whether it is complete.
  *
  * A flushed table spans all keys. So each purge merges level 0 with the whole level below it, the base level, and then
- * rewrites the tables with the purged keys in each further level. There are two sets of sizes:
+ * rewrites the tables with the purged keys in each further level. There are three sets of sizes:
  *
  *   for writes   A large base level, and few levels. New rows are rewritten least often.
  *   for purges   A base level of a few megabytes, and therefore more levels. A table that a compaction writes may
  *                overlap only overlap_bytes of the next level. A purge rewrites little, but a bulk load would write
  *                twice as much.
+ *   for copies   The levels for writes, but the tables of the base level are as large as those of the last one.
  *
  * The sizes for purges are in use while purges follow each other with few writes between them.
+ *
+ * The sizes for copies are in use while most writes come from a restore or an install. Those write in the order of the
+ * keys, so their tables overlap no others, and RocksDB moves them to the last level without merging them. The same
+ * sizes serve any store that has used up its share of the file descriptors.
  *
  * A purge that takes steps compacts long ranges of keys, and pauses after each part. RocksDB splits a long range into
  * compactions of about overlap_bytes, and writes the table between two compactions twice. So such a purge gets a larger
@@ -19,6 +24,7 @@
  * Only the column family `default` is tuned. The column family of the delete log always has a small base level. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "store/rocks.h"
 
@@ -34,10 +40,18 @@ enum {
      * and a step writes those of about one compaction twice. Longer steps would waste less, but erasures wait for
      * them. */
     STEP_TABLES = 128,
-    STEP_OVERLAP_TABLES = 8
+    STEP_OVERLAP_TABLES = 8,
+    /* What the last level has in a store of a few gigabytes that was written by sends. */
+    COPY_TABLE_LEAST_BYTES = 8 << 20,
+    COPY_OVERLAP_TABLES = 8
 };
 
-uint64_t rocks_levels_table_bytes(uint64_t all_bytes)
+static uint64_t all_table_bytes(struct rocks *rocks)
+{
+    return rocks_property_of(rocks, ROCKS_DEFAULT, "rocksdb.live-sst-files-size");
+}
+
+uint64_t rocks_levels_table_bytes(uint64_t all_bytes, uint64_t tables_max)
 {
     /* The best size is the square root of MANIFEST_WEIGHT * all_bytes; for example, 8 MiB for 64 GiB. Find the
      * nearest power of two: double while table_bytes * sqrt(2) is below the best size. The condition has both sides
@@ -48,14 +62,14 @@ uint64_t rocks_levels_table_bytes(uint64_t all_bytes)
 
     /* Keep the number of tables within its limit. RocksDB ends many tables early, at a border of the next level, so
      * on average they are just over half full. */
-    while (all_bytes / (table_bytes / 2) > ROCKS_TABLES_MAX)
+    while (all_bytes / (table_bytes / 2) > tables_max)
         table_bytes *= 2;
     return table_bytes;
 }
 
 static uint64_t table_bytes_for_purges(struct rocks *rocks)
 {
-    return rocks_levels_table_bytes(rocks_property_of(rocks, ROCKS_DEFAULT, "rocksdb.live-sst-files-size"));
+    return rocks_levels_table_bytes(all_table_bytes(rocks), rocks->tables_max);
 }
 
 /* Returns the sizes for purges. With these, the tables of all levels below level 0 have the same size. */
@@ -73,38 +87,83 @@ uint64_t rocks_levels_step_bytes(struct rocks *rocks)
     return STEP_TABLES * table_bytes_for_purges(rocks);
 }
 
+uint64_t rocks_levels_copy_table_bytes(uint64_t all_bytes, uint64_t tables_max)
+{
+    /* The tables that were written when the store was smaller keep their size. So the first size may fill only a
+     * quarter of tables_max. Each doubling of the store then adds an eighth. */
+    uint64_t table_bytes = COPY_TABLE_LEAST_BYTES;
+    while (all_bytes / table_bytes > tables_max / 4)
+        table_bytes *= 2;
+    return table_bytes;
+}
+
+static uint64_t count_tables(struct rocks *rocks)
+{
+    uint64_t count = 0;
+    for (int level = 0; level < rocksdb_options_get_num_levels(rocks->options.column_families[ROCKS_DEFAULT]);
+         level++) {
+        char name[48];
+        (void)snprintf(name, sizeof(name), "rocksdb.num-files-at-level%d", level);
+        char *text = rocksdb_property_value_cf(rocks->db, rocks->handles[ROCKS_DEFAULT], name);
+        count += text != NULL ? strtoull(text, NULL, 10) : 0;
+        rocksdb_free(text);
+    }
+    return count;
+}
+
+/* Returns the sizes for writes or those for copies. The caller holds the mutex rocks->space.options_lock. */
+static struct rocks_levels levels_for_many_writes(struct rocks *rocks)
+{
+    /* is_copying changes only at the ends of the range, so that a mix of both kinds of writes does not change the
+     * options all the time. */
+    int64_t surplus_bytes = atomic_load(&rocks->copy_surplus_bytes);
+    if (surplus_bytes == 0 || surplus_bytes == MANY_WRITES_BYTES)
+        rocks->is_copying = surplus_bytes != 0;
+    if (!rocks->is_copying && count_tables(rocks) < rocks->tables_max)
+        return rocks->options.levels_for_writes;
+
+    uint64_t table_bytes = rocks_levels_copy_table_bytes(all_table_bytes(rocks), rocks->tables_max);
+    return (struct rocks_levels){.base_bytes = rocks->options.levels_for_writes.base_bytes,
+                                 .table_bytes = table_bytes,
+                                 .table_factor = 1,
+                                 .overlap_bytes = table_bytes * COPY_OVERLAP_TABLES};
+}
+
 /* Switches the running database to the sizes in `levels`. If the disk is too full to change options, the old sizes
  * stay. The caller holds the mutex rocks->space.options_lock. */
 static void set_levels(struct rocks *rocks, struct rocks_levels levels)
 {
-    static const char *const names[] = {"max_bytes_for_level_base", "target_file_size_base",
-                                        "target_file_size_multiplier", "max_compaction_bytes"};
-    const uint64_t numbers[] = {levels.base_bytes, levels.table_bytes, levels.table_factor, levels.overlap_bytes};
-    char digits[ARRAY_LEN(names)][24]; /* enough for any 64-bit number */
-    const char *values[ARRAY_LEN(names)];
+    const struct {
+        const char *name;
+        uint64_t old, new;
+    } sizes[] = {{"max_bytes_for_level_base", rocks->levels.base_bytes, levels.base_bytes},
+                 {"target_file_size_base", rocks->levels.table_bytes, levels.table_bytes},
+                 {"target_file_size_multiplier", rocks->levels.table_factor, levels.table_factor},
+                 {"max_compaction_bytes", rocks->levels.overlap_bytes, levels.overlap_bytes}};
+    char digits[ARRAY_LEN(sizes)][24]; /* enough for any 64-bit number */
+    const char *names[ARRAY_LEN(sizes)], *values[ARRAY_LEN(sizes)];
+    size_t changed_count = 0;
 
-    /* Do nothing if these sizes are in use. table_factor need not be compared: it differs only between the sizes
-     * for writes and those for purges, and so does base_bytes. */
-    if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes &&
-        levels.overlap_bytes == rocks->levels.overlap_bytes)
-        return;
-
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        (void)snprintf(digits[i], sizeof(digits[i]), "%" PRIu64, numbers[i]);
-        values[i] = digits[i];
+    for (size_t i = 0; i < ARRAY_LEN(sizes); i++) {
+        if (sizes[i].new == sizes[i].old)
+            continue;
+        (void)snprintf(digits[i], sizeof(digits[i]), "%" PRIu64, sizes[i].new);
+        names[changed_count] = sizes[i].name;
+        values[changed_count++] = digits[i];
     }
-    if (rocks_set_options(rocks, ROCKS_DEFAULT, ARRAY_LEN(names), names, values))
+    if (changed_count > 0 && rocks_set_options(rocks, ROCKS_DEFAULT, changed_count, names, values))
         rocks->levels = levels;
 }
 
-/* Returns whether so much was written since the last purge that the sizes for writes are the better choice. */
+/* Returns whether so much was written since the last purge that the sizes for purges do not pay off. */
 static bool has_many_writes(const struct rocks *rocks)
 {
     return atomic_load(&rocks->bytes_since_purge) >= MANY_WRITES_BYTES;
 }
 
-void rocks_levels_init(struct rocks *rocks)
+void rocks_levels_init(struct rocks *rocks, uint64_t file_limit)
 {
+    rocks->tables_max = MIN(file_limit / 2, (uint64_t)ROCKS_TABLES_MAX);
     rocks->levels = rocks->options.levels_for_writes;
 
     /* The small sizes pay off only if level 0 has few rows, and the last run may have left many there. So begin as if
@@ -115,16 +174,29 @@ void rocks_levels_init(struct rocks *rocks)
 void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps)
 {
     mutex_lock(&rocks->space.options_lock);
-    set_levels(rocks,
-               has_many_writes(rocks) ? rocks->options.levels_for_writes : levels_for_purges(rocks, takes_steps));
+    set_levels(rocks, has_many_writes(rocks) ? levels_for_many_writes(rocks) : levels_for_purges(rocks, takes_steps));
     atomic_store(&rocks->bytes_since_purge, 0);
     mutex_unlock(&rocks->space.options_lock);
 }
 
-void rocks_levels_revert_if_many_writes(struct rocks *rocks)
+void rocks_levels_update(struct rocks *rocks)
 {
     mutex_lock(&rocks->space.options_lock);
     if (has_many_writes(rocks))
-        set_levels(rocks, rocks->options.levels_for_writes);
+        set_levels(rocks, levels_for_many_writes(rocks));
     mutex_unlock(&rocks->space.options_lock);
+}
+
+void rocks_levels_count_write(struct engine *engine, uint64_t bytes, bool is_copy)
+{
+    struct rocks *rocks = rocks_of(engine);
+    atomic_fetch_add_explicit(&rocks->bytes_since_purge, bytes, memory_order_relaxed);
+
+    /* Two threads that count at once can lose a batch, which only delays a change of the sizes. */
+    int64_t surplus_bytes = atomic_load(&rocks->copy_surplus_bytes) + (is_copy ? (int64_t)bytes : -(int64_t)bytes);
+    atomic_store(&rocks->copy_surplus_bytes, MAX(MIN(surplus_bytes, (int64_t)MANY_WRITES_BYTES), (int64_t)0));
+
+    /* A copy is fast, and would write many tables of the wrong size until the next regular update. */
+    if (is_copy && surplus_bytes >= MANY_WRITES_BYTES)
+        rocks_levels_update(rocks);
 }

@@ -177,7 +177,7 @@ static void watch_free_space(void *arg)
          * only every IDLE_MS, so most of the fast rounds skip them. */
         if (!space->has_manual_compaction || checks % (IDLE_MS / WATCH_MS) == 0) {
             rocks_update_auto_compactions(rocks);
-            rocks_levels_revert_if_many_writes(rocks);
+            rocks_levels_update(rocks);
         }
 
         cond_wait_for(&space->changed, &space->lock, space->has_manual_compaction ? WATCH_MS : IDLE_MS);

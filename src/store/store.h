@@ -85,7 +85,8 @@ struct store_identity {
 /* Sets the default sizes and the boot id, and zeroes the other options. */
 void store_options_init(struct store_options *options);
 /* Opens the database, or creates it if options->create is set. Unless read_only is set, it increments the
- * start counter and stores the nonce of this start. On success the caller owns *ret_store.
+ * start counter and stores the nonce of this start. It raises the process's limit of open files as far as the system
+ * allows. On success the caller owns *ret_store.
  * Errors: ERR_NOT_FOUND       there is no database, and create is false
  *         ERR_WRONG_IDENTITY  it belongs to another cluster; nothing was changed
  *         ERR_WRONG_FORMAT    it has another format
@@ -97,7 +98,7 @@ void store_options_init(struct store_options *options);
  *         ERR_DISK_FULL       the disk has no space for the files that a start writes
  *         ERR_DISK_FAILED     why has the error of the disk
  *         ERR_NOT_SUPPORTED   with test_purge: a purge does not work with this RocksDB
- *         ERR_IO              with test_purge: the test could not run */
+ *         ERR_IO              the process may open too few files; with test_purge: the test could not run */
 MUST_USE enum err store_open(const struct store_options *options, struct store **ret_store, struct why *why);
 void store_close(struct store *store); /* NULL is allowed. Asserts that no iterator is open. */
 const struct store_identity *store_identity(const struct store *store);

@@ -11,7 +11,6 @@
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/log.h"
-#include "sys/process.h"
 #include "sys/random.h"
 
 static void (*real_on_fatal)(enum err err, const char *text, void *arg);
@@ -501,7 +500,6 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
     struct node_boot boot = {0};
     struct why step_why; /* `why` may be NULL, but the steps read the text */
     struct real_memory memory = real_divide_memory(options);
-    (void)process_raise_file_limit(); /* RocksDB keeps each of its table files open */
 
     /* Open the store and the node's signing key, and create the loop, which does not run yet. */
     enum err err = real_open_store(real, options, memory, &boot, &step_why);

@@ -676,6 +676,13 @@ static void memory_stop_compacting(struct engine *engine)
     (void)engine;
 }
 
+static void memory_count_write(struct engine *engine, uint64_t bytes, bool is_copy)
+{
+    (void)engine;
+    (void)bytes;
+    (void)is_copy;
+}
+
 static void memory_forget_cached(struct engine *engine)
 {
     struct memdisk *disk = disk_of(engine);
@@ -863,6 +870,7 @@ static const struct engine_ops memory_ops = {
     .has_damage = memory_has_damage,
     .stop_compacting = memory_stop_compacting,
     .purge = memory_purge,
+    .count_write = memory_count_write,
     .forget_cached = memory_forget_cached,
     .is_backlogged = memory_is_backlogged,
     .stats = memory_stats,

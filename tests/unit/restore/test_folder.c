@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -157,6 +158,11 @@ START_TEST(a_folder_may_have_a_month_of_backups_and_other_files)
     put_file("87.manifest", bytes_of_string("{}"));
     put_file(".90.full.part", bytes_of_string("LSNP"));
     put_file("newest.diff.7.tmp", bytes_of_string("LSNP"));
+
+    /* All backups stay open, and the shell may allow fewer files than that. */
+    struct rlimit limit;
+    ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){BACKUPS / 2, limit.rlim_max}), 0);
 
     ck_assert_ok(restore_add_sources(&sources, folder, why));
     ck_assert_uint_eq(sources.count, BACKUPS);

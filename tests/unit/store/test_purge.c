@@ -581,12 +581,12 @@ END_TEST
 START_TEST(tables_for_purges_grow_with_the_store)
 {
     const uint64_t gb = 1000 * 1000 * 1000;
-    ck_assert_uint_eq(rocks_levels_table_bytes(0), 1 << 20);
-    ck_assert_uint_eq(rocks_levels_table_bytes(9 * gb), 4 << 20);
-    ck_assert_uint_eq(rocks_levels_table_bytes(100 * gb), 8 << 20);
-    ck_assert_uint_eq(rocks_levels_table_bytes(1000 * gb), 64 << 20);
+    ck_assert_uint_eq(rocks_levels_table_bytes(0, ROCKS_TABLES_MAX), 1 << 20);
+    ck_assert_uint_eq(rocks_levels_table_bytes(9 * gb, ROCKS_TABLES_MAX), 4 << 20);
+    ck_assert_uint_eq(rocks_levels_table_bytes(100 * gb, ROCKS_TABLES_MAX), 8 << 20);
+    ck_assert_uint_eq(rocks_levels_table_bytes(1000 * gb, ROCKS_TABLES_MAX), 64 << 20);
     for (uint64_t bytes = gb; bytes < 100000 * gb; bytes += bytes / 4)
-        ck_assert_uint_le(2 * bytes / rocks_levels_table_bytes(bytes), ROCKS_TABLES_MAX);
+        ck_assert_uint_le(2 * bytes / rocks_levels_table_bytes(bytes, ROCKS_TABLES_MAX), ROCKS_TABLES_MAX);
 }
 END_TEST
 
