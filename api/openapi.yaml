@@ -2119,7 +2119,7 @@ paths:
       operationId: confirmBackup
       tags:
       - admin
-      summary: Records that you have just saved a complete backup, for `last_backup` of `/v1/cluster`.
+      summary: Records that you have saved a complete backup, for `last_backup` of `/v1/cluster`.
       description: >-
         The token needs the same roles as for the backup. The reply is 409 if the backup is of another cluster.
         `lethectl backup --file` and `lethectl backup record` send this request.
@@ -5095,6 +5095,13 @@ components:
         full:
           type: boolean
           description: The backup is a full one, so it also counts for `last_full_backup`.
+        ended_at:
+          type: integer
+          format: int64
+          minimum: 1
+          description: >-
+            When the backup ended, in milliseconds since 1970, as `lethectl backup verify -o json` shows it. If it is
+            absent or in the future, the backup has ended now.
       required:
       - cluster_id
     CompactionRequest:

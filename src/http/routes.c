@@ -188,7 +188,7 @@ const struct route routes[] = {
     {"GET", "/v1/admin/backup", "backup", backup_run, ROLE_ADMIN, .offers = {MEDIA_RAW},
      .parameters = "since_index slot"},
     {"POST", "/v1/admin/backup:confirm", "confirm_backup", backup_confirm_run, ROLE_ADMIN, .offers = JSON,
-     .takes = TAKES_JSON, .members = "cluster_id full"},
+     .takes = TAKES_JSON, .members = "cluster_id full ended_at"},
 
     {"POST", "/message/send", "wukong_send", wukong_send_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = JSON, SENDS,
      .takes = TAKES_JSON, .takes_null = true, .needs_queue_space = true, WUKONG,

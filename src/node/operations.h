@@ -142,9 +142,10 @@ struct node_copies node_get_copies(struct node *node);
 /* A full backup counts as a backup of both kinds, and a differential one only as NODE_BACKUP_ANY. */
 enum node_backup_kind { NODE_BACKUP_ANY, NODE_BACKUP_FULL, NODE_BACKUP_KINDS };
 
-/* Records that a client has saved a complete backup now, and returns this time. node_last_backup_ms returns the time
- * once it is durable: first on this node, and later on all others. */
-uint64_t node_record_backup(struct node *node, enum node_backup_kind kind);
+/* Records that a client has saved a complete backup that ended at ended_ms, or now if that is earlier. Returns this
+ * time. node_last_backup_ms returns it, or that of a later backup, once it is durable: first on this node, and later on
+ * all others. */
+uint64_t node_record_backup(struct node *node, enum node_backup_kind kind, uint64_t ended_ms);
 /* Returns the cluster time at which the last complete backup of this kind ended; 0: this cluster has had none. */
 uint64_t node_last_backup_ms(const struct node *node, enum node_backup_kind kind);
 

@@ -427,10 +427,11 @@ static void create_client(struct download *download, const json_t *nodes)
 
 /* Tells the cluster that a backup of it is saved, so that it can report the age of its last backup. If the request
  * fails, prints the reason and returns failure_code. A caller for which that is only a warning passes CTL_OK. */
-static int record_backup(struct client *client, const char *identity, bool is_full, int failure_code)
+static int record_backup(struct client *client, const char *identity, bool is_full, uint64_t ended_ms, int failure_code)
 {
-    char body[64];
-    snprintf(body, sizeof(body), "{\"cluster_id\":\"%s\",\"full\":%s}", identity, is_full ? "true" : "false");
+    char body[128];
+    snprintf(body, sizeof(body), "{\"cluster_id\":\"%s\",\"full\":%s,\"ended_at\":%" PRIu64 "}", identity,
+             is_full ? "true" : "false", ended_ms);
     const struct client_request request = {.method = CLIENT_POST,
                                            .path = "/v1/admin/backup:confirm",
                                            .body = bytes_of_string(body),
@@ -463,7 +464,7 @@ static void record_if_in_regular_file(const struct download *download)
     const struct ctl_flags *flags = &download->ctl->flags;
     if (is_regular_file(flags->file))
         record_backup(download->client, download->identity, /* is_full */ download->base_manifest == NULL,
-                      /* failure_code */ CTL_OK);
+                      download->state->head.known_ms, /* failure_code */ CTL_OK);
     else if (!flags->is_quiet)
         ctl_notice("when this backup is saved, tell the cluster with 'lethectl backup record'");
 }
@@ -532,9 +533,12 @@ int ctl_run_backup_record(struct ctl *ctl)
 {
     json_t *manifest = NULL;
     int code = manifest_read(ctl->words[0], &manifest);
-    if (code == CTL_OK)
+    if (code == CTL_OK) {
+        /* The manifests of version 0.1.0 have only began_at. */
+        uint64_t ended_ms = jtree_get_u64(manifest, "ended_at", jtree_get_u64(manifest, "began_at", 0));
         code = record_backup(ctl->client, jtree_get_text(manifest, "cluster_id", ""), manifest_is_full(manifest),
-                             /* failure_code */ CTL_REFUSED);
+                             ended_ms, /* failure_code */ CTL_REFUSED);
+    }
     json_decref(manifest);
     return code;
 }

@@ -28,11 +28,12 @@ json_t *manifest_new(const struct backup_state *state, json_t *indexes)
      * in /v1/cluster. head->cluster_id is something else: the name of the cluster. */
     struct cluster_identity_text identity = cluster_identity_text(&head->cluster);
     identity.text[strcspn(identity.text, ",")] = '\0';
+    uint64_t ended_ms = head->known_ms; /* when the last slot was read; a backup has no later time */
     return JTREE_OBJECT({"kind", jtree_text(backup_kind(head))}, {"cluster_name", jtree_text(head->cluster_id)},
                         {"cluster_id", jtree_text(identity.text)}, {"slot_count", jtree_u64(head->slot_count)},
-                        {"began_at", jtree_u64(state->began_ms)}, {"message_count", jtree_u64(state->messages)},
-                        {"channel_count", jtree_u64(state->channels)}, {"bytes", jtree_u64(state->bytes)},
-                        {"log_indexes", json_incref(indexes)});
+                        {"began_at", jtree_u64(state->began_ms)}, {"ended_at", jtree_u64(ended_ms)},
+                        {"message_count", jtree_u64(state->messages)}, {"channel_count", jtree_u64(state->channels)},
+                        {"bytes", jtree_u64(state->bytes)}, {"log_indexes", json_incref(indexes)});
 }
 
 bool manifest_is_full(const json_t *manifest)

@@ -3,7 +3,7 @@
  * metrics can show when the last backup was made. No node can know that by itself: the client may download the data
  * from several nodes, and may fail to write it.
  *
- * The node records the time of the report, and the reply waits until that time is on disk. A full backup counts as
+ * The node records when the backup ended, and the reply waits until that time is on disk. A full backup counts as
  * NODE_BACKUP_FULL and as NODE_BACKUP_ANY, a differential one only as the latter. */
 #include "http/cluster/handlers.h"
 #include "http/request/access.h"
@@ -59,12 +59,13 @@ static enum err check_cluster_id(struct request *req, const struct jvalue *body,
     return OK;
 }
 
-/* Handles POST /v1/admin/backup:confirm: records the current time as that of the last backup. */
+/* Handles POST /v1/admin/backup:confirm: records the end of the backup, unless a later one is known. */
 void backup_confirm_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
     bool is_full = false;
+    uint64_t ended_ms = UINT64_MAX; /* now */
 
     /* Only a client that may download a backup may confirm one. That takes the roles admin and read, and the route has
      * checked only admin. */
@@ -74,13 +75,15 @@ void backup_confirm_run(struct request *req)
     if (err == OK)
         err = json_fields_bool(body, "full", &is_full, &why);
     if (err == OK)
+        err = json_fields_number(body, "ended_at", 1, INT64_MAX, &ended_ms, /* ret_has */ NULL, &why);
+    if (err == OK)
         err = check_cluster_id(req, body, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
 
-    req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY);
+    req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY, ended_ms);
     if (is_full)
         await_full_backup_stored(req);
     else

@@ -49,14 +49,23 @@ uint64_t node_last_backup_ms(const struct node *node, enum node_backup_kind kind
     return zero_if_future(node, atomic_load(&node->last_backup->times[kind].stored_ms));
 }
 
-uint64_t node_record_backup(struct node *node, enum node_backup_kind kind)
+/* Sets reported_ms, unless another client has just reported a later backup. */
+static void report_time(struct backup_time *time, uint64_t ended_ms)
+{
+    uint_fast64_t other_ms = atomic_load(&time->reported_ms);
+    while (other_ms < ended_ms && !atomic_compare_exchange_weak(&time->reported_ms, &other_ms, ended_ms))
+        continue;
+}
+
+uint64_t node_record_backup(struct node *node, enum node_backup_kind kind, uint64_t ended_ms)
 {
     uint64_t now_ms = node_time_ms(node);
-    atomic_store(&node->last_backup->times[NODE_BACKUP_ANY].reported_ms, now_ms);
+    ended_ms = MIN(ended_ms, now_ms);
+    report_time(&node->last_backup->times[NODE_BACKUP_ANY], ended_ms);
     if (kind == NODE_BACKUP_FULL)
-        atomic_store(&node->last_backup->times[NODE_BACKUP_FULL].reported_ms, now_ms);
+        report_time(&node->last_backup->times[NODE_BACKUP_FULL], ended_ms);
     node->world.wake(node->world.arg);
-    return now_ms;
+    return ended_ms;
 }
 
 void last_backup_hear(struct node *node, enum node_backup_kind kind, uint64_t ended_ms)

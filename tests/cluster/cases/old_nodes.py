@@ -90,6 +90,8 @@ def last_backup_is_known(context, cluster):
     expect(status(first)["last_full_backup"] is None, "the restored cluster counts a full backup of the old one")
     path = back_up(context, [first])
     ended_at = status(first)["last_full_backup"]["ended_at"]
+    expect(ctl(first, "backup", "record", path)[0] == 0, "a backup cannot be recorded again")
+    expect(status(first)["last_full_backup"]["ended_at"] == ended_at, "recording a backup again makes it newer")
     for node in cluster.nodes:
         wait_until(
             lambda node=node: cluster.metric(node, "last_backup_timestamp_seconds")

@@ -101,6 +101,8 @@ def test_a_client_reports_its_backup(daemon):
     client.post(confirm, {"cluster_id": "0123456789abcdef"}, expect=409)
     equal(client.get("/v1/cluster", expect=200).json["last_backup"], None)
 
+    client.post(confirm, {"cluster_id": identity, "ended_at": 1000}, expect=204)
+    equal(client.get("/v1/cluster", expect=200).json["last_backup"]["ended_at"], 1000)
     client.post(confirm, {"cluster_id": identity}, expect=204)
     backup = client.get("/v1/cluster", expect=200).json["last_backup"]
     check(backup["ended_at"] > 0 and backup["age_ms"] < 600_000, backup)

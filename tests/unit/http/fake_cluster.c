@@ -45,8 +45,9 @@ struct node_copies node_get_copies(struct node *node)
 }
 
 /* The fake node knows of no backup. tests/unit/node and tests/system/api test the real functions. */
-uint64_t node_record_backup(struct node *node, enum node_backup_kind kind)
+uint64_t node_record_backup(struct node *node, enum node_backup_kind kind, uint64_t ended_ms)
 {
+    (void)ended_ms;
     (void)kind;
     (void)node;
     return 0;

@@ -20,7 +20,7 @@ static struct world *backup_world(uint32_t nodes)
 
 static uint64_t back_up(struct world *world, node_id id)
 {
-    uint64_t ret = node_record_backup(world_node(world, id), NODE_BACKUP_FULL);
+    uint64_t ret = node_record_backup(world_node(world, id), NODE_BACKUP_FULL, UINT64_MAX);
     world_run(world, 200);
     return ret;
 }
@@ -42,7 +42,7 @@ START_TEST(a_differential_backup_does_not_count_as_a_full_one)
 {
     struct world *world = backup_world(NODES);
     uint64_t full_ms = back_up(world, 1);
-    uint64_t differential_ms = node_record_backup(world_node(world, 2), NODE_BACKUP_ANY);
+    uint64_t differential_ms = node_record_backup(world_node(world, 2), NODE_BACKUP_ANY, UINT64_MAX);
     world_run(world, 200);
     ck_assert_uint_gt(differential_ms, full_ms);
 
@@ -50,6 +50,19 @@ START_TEST(a_differential_backup_does_not_count_as_a_full_one)
     test_start(world, 3);
     expect_of_kind(world, NODE_BACKUP_ANY, differential_ms);
     expect_of_kind(world, NODE_BACKUP_FULL, full_ms);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(an_old_backup_does_not_count_as_a_new_one)
+{
+    struct world *world = backup_world(NODES);
+    struct node *node = world_node(world, 1);
+    uint64_t ended_ms = node_time_ms(node) - 100;
+    node_record_backup(node, NODE_BACKUP_FULL, ended_ms);
+    node_record_backup(node, NODE_BACKUP_FULL, ended_ms - 100);
+    world_run(world, 200);
+    expect_everywhere(world, ended_ms);
     world_free(world);
 }
 END_TEST
@@ -104,6 +117,7 @@ Suite *suite_last_backup(void)
     Suite *suite = suite_create("last_backup");
     TCase *tcase = tcase_create("last_backup");
     tcase_set_timeout(tcase, 60);
+    tcase_add_test(tcase, an_old_backup_does_not_count_as_a_new_one);
     tcase_add_loop_test(tcase, each_node_knows_the_last_backup_after_a_power_cut, 1, NODES + 1);
     tcase_add_test(tcase, a_differential_backup_does_not_count_as_a_full_one);
     tcase_add_test(tcase, a_node_that_returns_learns_of_the_last_backup);
