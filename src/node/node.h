@@ -260,7 +260,7 @@ struct node_call_private {
 struct node_call {
     enum node_call_kind kind;
     uint32_t slot;
-    /* COMMAND, MEMBER, ANNOUNCE, JOB: node_call_start takes the caller's reference, also on failure */
+    /* COMMAND, MEMBER, ANNOUNCE, QUESTION: node_call_start takes the caller's reference, also on failure */
     struct blob *command;
     uint64_t deadline_ms; /* clock_mono_ms: the call ends at this time or earlier */
     /* for logs (base/origin.h); borrowed until on_done; NULL: none */
@@ -316,7 +316,7 @@ struct node_call {
     union {                        /* owned by the caller; NULL after an error */
         struct msg_result *result; /* COMMAND; msg_result_free */
         struct node_admin *admin;  /* COMPACT, COLLECT, REPLICAS, SLOT, CHECK; free */
-        /* MEMBER, PLACEMENT, ANNOUNCE, JOB, GONE, and a READ that another node carried out; blob_unref */
+        /* MEMBER, PLACEMENT, ANNOUNCE, QUESTION, GONE, and a READ that another node carried out; blob_unref */
         struct blob *answer;
     };
 

@@ -534,7 +534,7 @@ int ctl_run_backup_record(struct ctl *ctl)
     json_t *manifest = NULL;
     int code = manifest_read(ctl->words[0], &manifest);
     if (code == CTL_OK) {
-        /* The manifests of version 0.1.0 have only began_at. */
+        /* An older manifest has only began_at. */
         uint64_t ended_ms = jtree_get_u64(manifest, "ended_at", jtree_get_u64(manifest, "began_at", 0));
         code = record_backup(ctl->client, jtree_get_text(manifest, "cluster_id", ""), manifest_is_full(manifest),
                              ended_ms, /* failure_code */ CTL_REFUSED);
