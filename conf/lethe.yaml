@@ -128,7 +128,7 @@ cluster:
 
   # The Raft log of each slot keeps old entries, so that a node that was down can catch up from them. An entry stays while any of the three minimums below requires it. It is removed earlier if the log grows too large, or if deleted messages must be removed from the log's files.
   raft_log_retention:
-    # Minimum number of entries to keep after they are applied, that is, carried out on the stored data.
+    # Minimum number of entries to keep after they are applied.
     # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #keep_applied_logs: 100000
     # Minimum time to keep entries.
