@@ -793,6 +793,21 @@ static enum err reserve_segment(struct raftlog *log, struct move *move, size_t b
     return move->is_disk_full ? OK : err;
 }
 
+enum err raftlog_preallocate(struct raftlog *log, uint64_t bytes, uint64_t *ret_bytes, struct why *why)
+{
+    struct move move = {0}; /* only to learn from reserve_segment whether the disk is full */
+    enum err err = OK;
+    mutex_lock(&log->write_lock);
+    if (!fits_in_last_segment(log, bytes) && log->spare.bytes <= bytes)
+        err = reserve_segment(log, &move, bytes, why);
+
+    *ret_bytes = bytes;
+    if (move.is_disk_full)
+        *ret_bytes = fits_in_last_segment(log, 0) ? last_segment(log)->bytes - log->end - SEAL_BYTES : 0;
+    mutex_unlock(&log->write_lock);
+    return err;
+}
+
 /* For a move: writes the copies of entries that have been collected in move->batch, without a sync, and empties the
  * batch. If they need a new segment and the disk has no space, move->is_disk_full is set, and the entries stay in their
  * old segment. */

@@ -72,6 +72,10 @@ void raftlog_put_reset(struct raftlog_batch *batch, uint32_t slot, uint64_t inde
  * Errors: ERR_DISK_FAILED, ERR_DISK_FULL  the result is unknown: write nothing more */
 MUST_USE enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why);
 
+/* Allocates the next file in advance if fewer than `bytes` fit into the current one, unless the disk is nearly full.
+ * Sets *ret_bytes to how many of these bytes can then be written without any free space. Errors: as raftlog_write */
+MUST_USE enum err raftlog_preallocate(struct raftlog *log, uint64_t bytes, uint64_t *ret_bytes, struct why *why);
+
 /* Copies the slot's entries from the oldest file to the newest, so that the oldest file can be deleted. An entry
  * that turns out to be damaged is recorded as lost. Does nothing if the disk is full, or if moves have already
  * written more bytes than ordinary writes. Errors: as raftlog_write. */

@@ -80,6 +80,8 @@ struct engine_ops {
     /* Reports a written batch, so that the engine can choose the sizes of its tables. is_copy: see store_batch_put_raw. */
     void (*count_write)(struct engine *engine, uint64_t bytes, bool is_copy);
     bool (*has_space)(struct engine *engine, uint64_t bytes); /* as store_has_space */
+    /* As store_preallocate, for the write-ahead log alone. Returns what that function stores in *ret_bytes. */
+    uint64_t (*preallocate)(struct engine *engine, uint64_t bytes);
     /* As store_family_bytes. */
     uint64_t (*family_bytes)(struct engine *engine, enum store_family family);
     /* As store_compact. */

@@ -1027,6 +1027,7 @@ static void rocks_close(struct engine *engine)
     rocks_space_stop(&rocks->space);
     close_db(rocks);
     rocks_wal_cut_done(&rocks->gap_cut);
+    free(rocks->wal.path);
 
     if (rocks->write_options != NULL)
         rocksdb_writeoptions_destroy(rocks->write_options);
@@ -1070,6 +1071,7 @@ static const struct engine_ops rocks_ops = {
     .iter_close = rocks_iter_close,
     .flush = rocks_flush,
     .has_space = rocks_has_space_for_rows,
+    .preallocate = rocks_wal_preallocate,
     .family_bytes = rocks_family_bytes,
     .compact = rocks_compact,
     .stop_compacting = rocks_stop_compacting,

@@ -59,6 +59,11 @@ struct rocks {
     struct mutex damage_lock;
     bool has_damage_file; /* guarded by damage_lock */
     struct rocks_space space;
+    struct {                    /* the current file of the write-ahead log, as rocks_wal_preallocate last saw it */
+        char *path;             /* owned; NULL: unknown */
+        uint64_t super_version; /* RocksDB's number, when `path` was found */
+        uint64_t allocated_to;  /* the file can grow to this size without free space */
+    } wal;
     atomic_bool is_compacting_over;     /* see store_stop_compacting */
     struct rocks_levels levels;         /* the sizes in use; guarded by space.options_lock */
     _Atomic uint64_t bytes_since_purge; /* the size of the batches written since a purge last began */
@@ -146,6 +151,7 @@ MUST_USE enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, b
 
 /* Returns the total size of the files of the write-ahead log, or 0 if they cannot be listed (rocks_wal_files.c). */
 uint64_t rocks_wal_bytes(const struct rocks *rocks);
+uint64_t rocks_wal_preallocate(struct engine *engine, uint64_t bytes); /* engine_ops.preallocate */
 /* Finds where to cut the write-ahead log so that it ends with last_batch: in which file, and after how many bytes.
  * Changes no file. The database must not be open for writing. Call rocks_wal_cut_done, also after an error.
  * Errors: as in sys/file.h */

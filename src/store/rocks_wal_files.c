@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lists, measures and truncates the files of RocksDB's write-ahead log, db/NUMBER.log. The database must not be open
- * for writing, except for rocks_wal_bytes.
+/* Lists, measures, preallocates and truncates the files of RocksDB's write-ahead log, db/NUMBER.log. The database must
+ * not be open for writing, except for rocks_wal_bytes and rocks_wal_preallocate.
  *
  * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is
  * one record, which is divided into fragments so that none crosses the end of a block. This file reads them only to
@@ -69,6 +69,49 @@ uint64_t rocks_wal_bytes(const struct rocks *rocks)
     }
     file_names_done(&files);
     return sum;
+}
+
+/* ---- space for the next writes ------------------------------------------------------------------ */
+
+/* Updates rocks->wal. Listing the files is slow in a large database. But RocksDB begins a new file only with a new
+ * memtable, and that changes the number of the super version. */
+static void find_current_file(struct rocks *rocks)
+{
+    uint64_t super_version = rocks_property_sum(rocks, "rocksdb.current-super-version-number");
+    if (rocks->wal.path != NULL && super_version == rocks->wal.super_version)
+        return;
+
+    struct file_names files = {0};
+    char *path = NULL;
+    if (list_files(rocks->db_dir, &files, NULL) == OK && files.count > 0)
+        path = alloc_string(files.items[files.count - 1]);
+    file_names_done(&files);
+
+    if (path == NULL || rocks->wal.path == NULL || strcmp(path, rocks->wal.path) != 0)
+        rocks->wal.allocated_to = 0;
+    free(rocks->wal.path);
+    rocks->wal.path = path;
+    rocks->wal.super_version = super_version;
+}
+
+/* RocksDB's own preallocation (allow_fallocate) is no substitute: it allocates only when the last allocation is used
+ * up, and does not tell how much is left. */
+uint64_t rocks_wal_preallocate(struct engine *engine, uint64_t bytes)
+{
+    struct rocks *rocks = rocks_of(engine);
+    uint64_t size;
+    find_current_file(rocks);
+    if (rocks->wal.path == NULL || file_size(rocks->wal.path, &size, NULL) != OK)
+        return 0;
+
+    /* Allocate twice as much as needed, so that most calls have nothing to do. */
+    struct file_disk disk;
+    if (rocks->wal.allocated_to < size + bytes && file_disk_of(rocks->dir, &disk, NULL) == OK &&
+        disk.free_bytes >= STORE_START_FREE_BYTES + 2 * bytes) {
+        uint64_t allocated_to = file_allocate_ahead(rocks->wal.path, 2 * bytes);
+        rocks->wal.allocated_to = MAX(rocks->wal.allocated_to, allocated_to);
+    }
+    return rocks->wal.allocated_to > size ? MIN(rocks->wal.allocated_to - size, bytes) : 0;
 }
 
 /* ---- a start on a nearly full disk -------------------------------------------------------------- */

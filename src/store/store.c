@@ -941,6 +941,13 @@ bool store_has_space(struct store *store, uint64_t bytes)
     return store->engine->ops->has_space(store->engine, bytes);
 }
 
+enum err store_preallocate(struct store *store, uint64_t bytes, uint64_t *ret_bytes, struct why *why)
+{
+    /* Space in one log is of no use without space in the other. */
+    *ret_bytes = store->engine->ops->preallocate(store->engine, bytes);
+    return *ret_bytes == 0 ? OK : raftlog_preallocate(store->log, *ret_bytes, ret_bytes, why);
+}
+
 bool store_is_flush_due(const struct store *store)
 {
     return atomic_load(&store->unflushed_bytes) >= store->flush_threshold_bytes;

@@ -526,11 +526,18 @@ struct store_sizes {
 };
 struct store_sizes store_get_sizes(struct store *store);
 
+enum { STORE_START_FREE_BYTES = 4 << 20 }; /* with less free disk space, a node does not open its store */
+
 /* Sets the *reserve*: the disk space that compactions and purges must leave free. Values below 8 MiB count as 8 MiB. */
 void store_keep_free(struct store *store, uint64_t bytes);
 /* Returns whether the reserve would stay free after writing `bytes` of rows and flushing all rows in memory to a table,
  * and after a compaction that is running. */
 bool store_has_space(struct store *store, uint64_t bytes);
+/* Allocates disk space for the next `bytes` of the write-ahead log and of the Raft log, so that no other program can
+ * take it. Does not use the last few MiB. Sets *ret_bytes to how many of these bytes can be written to each log
+ * without any free space. A flush loses the allocation, so call it regularly, from one thread at a time.
+ * Errors: as store_write */
+MUST_USE enum err store_preallocate(struct store *store, uint64_t bytes, uint64_t *ret_bytes, struct why *why);
 /* Removes the unfinished tables of a store that is not open. Works on a full disk. Errors: as store_open */
 MUST_USE enum err store_remove_leftovers(const char *dir, struct why *why);
 /* Empties the block cache, so that the next reads use the files. */

@@ -543,6 +543,19 @@ enum err file_extend(int fd, uint64_t bytes, struct why *why)
     return why_set(why, err, "cannot allocate %" PRIu64 " bytes: %s", bytes, strerror(error_number));
 }
 
+uint64_t file_allocate_ahead(const char *path, uint64_t bytes)
+{
+    int fd;
+    if (file_open(path, O_WRONLY, /* mode */ 0, &fd, /* why */ NULL) != OK)
+        return 0;
+
+    struct stat status;
+    bool is_allocated =
+        fstat(fd, &status) == 0 && fallocate(fd, FALLOC_FL_KEEP_SIZE, status.st_size, (off_t)bytes) == 0;
+    (void)close(fd);
+    return is_allocated ? (uint64_t)status.st_size + bytes : 0;
+}
+
 enum err file_reserve(const char *path, uint64_t bytes, struct why *why)
 {
     int fd;

@@ -67,6 +67,10 @@ MUST_USE enum err file_pwrite(int fd, struct bytes bytes, uint64_t offset, struc
 MUST_USE enum err file_sync_data(int fd, struct why *why);
 /* Makes the file at least this long, with all blocks allocated. The new bytes are zeros. `bytes` must be above 0. */
 MUST_USE enum err file_extend(int fd, uint64_t bytes, struct why *why);
+/* Allocates `bytes` behind the end of the file without changing its size, so that appending them needs no free space.
+ * Returns the size up to which the file can then grow, or 0 if the file is gone, the disk is full, or the file system
+ * cannot do this. */
+uint64_t file_allocate_ahead(const char *path, uint64_t bytes);
 /* Creates a file of this size with all its blocks allocated, and syncs it. An existing file is overwritten. */
 MUST_USE enum err file_reserve(const char *path, uint64_t bytes, struct why *why);
 

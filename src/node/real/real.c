@@ -172,9 +172,8 @@ static const struct node_world real_world = {
 };
 
 enum {
-    REAL_LINGER_MS = 50,    /* how long a stopping node keeps running to send its last answers to other nodes */
-    REAL_STOP_POLL_MS = 10, /* after that, it checks this often whether it may end */
-    REAL_START_MIN_FREE_BYTES = 4 * 1024 * 1024 /* with less free disk space, the store is not opened */
+    REAL_LINGER_MS = 50,   /* how long a stopping node keeps running to send its last answers to other nodes */
+    REAL_STOP_POLL_MS = 10 /* after that, it checks this often whether it may end */
 };
 
 /* Called in each turn to carry out a shutdown that node_stop has requested. Returns true when the loop may end. */
@@ -347,16 +346,16 @@ static enum err real_make_space(struct real *real, const struct node_options *op
 {
     struct file_disk disk;
     enum err err = file_disk_of(options->data_dir, &disk, why);
-    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES)
+    if (err == OK && disk.free_bytes < STORE_START_FREE_BYTES)
         err = real_remove_leftovers(options->data_dir, &disk, why);
-    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES && real_remove_ballast(real, boot))
+    if (err == OK && disk.free_bytes < STORE_START_FREE_BYTES && real_remove_ballast(real, boot))
         err = file_disk_of(options->data_dir, &disk, why);
 
-    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES) {
+    if (err == OK && disk.free_bytes < STORE_START_FREE_BYTES) {
         return why_set(why, ERR_DISK_FULL,
                        "%" PRIu64 " bytes are free in '%s', a start needs %d: free some space and "
                        "start again, no data was changed",
-                       disk.free_bytes, options->data_dir, REAL_START_MIN_FREE_BYTES);
+                       disk.free_bytes, options->data_dir, STORE_START_FREE_BYTES);
     }
     return err;
 }

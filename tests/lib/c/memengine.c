@@ -723,6 +723,12 @@ static bool memory_has_space(struct engine *engine, uint64_t bytes)
     return stats.disk_total_bytes == 0 || stats.disk_free_bytes >= atomic_load(&engine->reserve_bytes) + bytes;
 }
 
+static uint64_t memory_preallocate(struct engine *engine, uint64_t bytes)
+{
+    (void)engine, (void)bytes;
+    return 0; /* as on a file system that cannot do it */
+}
+
 static void memory_close(struct engine *engine)
 {
     struct memory *memory = CONTAINER_OF(engine, struct memory, engine);
@@ -875,6 +881,7 @@ static const struct engine_ops memory_ops = {
     .is_backlogged = memory_is_backlogged,
     .stats = memory_stats,
     .has_space = memory_has_space,
+    .preallocate = memory_preallocate,
     .log_files = memory_log_files,
     .has_promise = memory_has_promise,
     .replace_promise = memory_replace_promise,
