@@ -407,17 +407,19 @@ static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
     return err;
 }
 
-/* Runs the part UPKEEP, which the loop requests about once a second: syncs the promise file, saves the alarms,
- * measures the free space, and asks the store whether its background work has failed. */
+/* Runs the part UPKEEP, which the loop requests about once a second: syncs the promise file, measures the free
+ * space, saves the alarms, and asks the store whether its background work has failed. */
 static enum err run_upkeep_part(struct node_disk_batch *batch, struct why *why)
 {
     enum err err = store_sync_promises(batch->node->store, /* is_last */ false, why);
     FAILPOINT("promise.synced");
+    if (err == OK)
+        err = space_measure(batch->node, &batch->space, why);
     if (err != OK)
         return err;
 
-    alarm_save(batch->node);
-    space_measure(batch->node, &batch->space);
+    if (batch->space.reserve != RESERVE_LOST) /* otherwise the alarms are saved when space returns */
+        alarm_save(batch->node);
     return store_poll(batch->node->store, why);
 }
 

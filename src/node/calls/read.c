@@ -10,6 +10,7 @@
  * of a current replica waits only for min_index. On any other replica it is carried out like a linearizable read,
  * because that replica may have missed a delete. */
 #include "node/calls/state.h"
+#include "node/disk/space.h"
 
 /* How long a replica stays current without news from a leader: the longer of these two. An election takes less. */
 enum { CURRENT_MS = 5000, CURRENT_TICKS = 50 };
@@ -127,12 +128,13 @@ static bool is_current_leader(const struct group *group)
     return raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
 }
 
-/* Returns whether to forward the read although the replica is readable: a follower with a damaged SST file leaves reads
- * to the leader. It keeps those that have no queries to send, or that another node has already forwarded here. */
-static bool should_avoid_damaged_file(const struct group *group, const struct node_call *call)
+/* Returns whether to forward the read although the replica is readable: a follower leaves reads to the leader if it has
+ * a damaged SST file, or no space for the entries that the read would wait for. It keeps those that have no queries to
+ * send, or that another node has already forwarded here. */
+static bool should_leave_to_leader(const struct group *group, const struct node_call *call)
 {
-    return group->node->has_damaged_table && group->role != RAFT_LEADER && call->read.queries_count > 0 &&
-           !call->priv.is_remote;
+    bool is_unfit = group->node->has_damaged_table || space_refuses_replication(group->node);
+    return is_unfit && group->role != RAFT_LEADER && call->read.queries_count > 0 && !call->priv.is_remote;
 }
 
 void read_start(struct group *group, struct node_call *call)
@@ -151,7 +153,7 @@ void read_start(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
-    } else if (!replica_may(group, REPLICA_READ) || should_avoid_damaged_file(group, call)) {
+    } else if (!replica_may(group, REPLICA_READ) || should_leave_to_leader(group, call)) {
         query_forward_or_refuse(group, call);
     } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
         /* The client accepts what a recently confirmed leader has applied, so no read index is needed. */

@@ -436,12 +436,20 @@ static struct disk_task *find_runnable_task(const struct list *tasks)
     return NULL;
 }
 
+/* Returns whether the disk has space for all that the next batch writes. */
+static bool next_batch_fits(const struct node *node)
+{
+    const struct node_disk_batch *batch = node->disk->filling;
+    return space_fits(node, batch->apply.bytes + store_batch_bytes(batch->write.batch));
+}
+
 /* Returns whether the next batch has work that should begin now. */
 static bool next_batch_is_due(const struct node *node)
 {
     const struct disk *disk = node->disk;
-    return disk->filling->apply.runs_count > 0 || find_runnable_task(&disk->filling->install_tasks) != NULL ||
-           disk->upkeep_due || disk_write_is_due(node);
+    bool has_writes = disk->filling->apply.runs_count > 0 ||
+                      find_runnable_task(&disk->filling->install_tasks) != NULL || disk_write_is_due(node);
+    return disk->upkeep_due || (has_writes && next_batch_fits(node));
 }
 
 bool disk_is_idle(const struct node *node)
@@ -460,6 +468,20 @@ static void move_tasks(struct list *from, struct list *to, const struct disk_tas
     }
 }
 
+static void submit(struct node *node, struct node_disk_batch *batch)
+{
+    struct disk *disk = node->disk;
+    disk->upkeep_due = false;
+    batch->part_to_run = batch->part_to_report = disk_part_from(batch, NODE_DISK_INSTALL);
+
+    disk->in_flight = batch;
+    disk->in_flight_since_ms = node->now_ms;
+    disk->progress_age_ms = disk->backlog_age_ms = 0;
+    disk->seen_batch_reads = atomic_load_explicit(&disk->batch_reads, memory_order_relaxed);
+    atomic_store_explicit(&disk->has_applied, false, memory_order_relaxed);
+    node->world.disk_submit(node->world.arg, batch);
+}
+
 void disk_hand_over(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -472,6 +494,14 @@ void disk_hand_over(struct node *node)
     assert(next_batch->apply.runs_count == 0 && next_batch->installed_count == 0);
     assert(list_is_empty(&next_batch->install_tasks) && list_is_empty(&next_batch->write_tasks));
 
+    /* A failed write would stop the node. So without space the filled batch waits, and the empty one only measures. */
+    if (!next_batch_fits(node)) {
+        next_batch->has_install = next_batch->has_apply = next_batch->has_write = false;
+        next_batch->has_upkeep = true;
+        submit(node, next_batch);
+        return;
+    }
+
     /* A task that writes rows of an install takes milliseconds, during which the writes of all groups wait. So this
      * batch keeps at most one such task, and the others move to the next batch. */
     const struct disk_task *kept = find_runnable_task(&batch->install_tasks);
@@ -480,7 +510,7 @@ void disk_hand_over(struct node *node)
     batch->has_install = !list_is_empty(&batch->install_tasks) || batch->installed_count > 0;
     batch->has_apply = batch->apply.runs_count > 0;
     batch->has_write = disk_write_is_due(node);
-    batch->has_upkeep = disk->upkeep_due;
+    batch->has_upkeep = disk->upkeep_due || space_is_lost(node);
 
     /* batch->installed lists the installs that this batch completes. Their rows need the sync of the part WRITE, which
      * the caller of disk_add_installed must have requested. */
@@ -495,17 +525,8 @@ void disk_hand_over(struct node *node)
         move_tasks(&batch->write_tasks, &next_batch->write_tasks, /* kept */ NULL);
     }
 
-    disk->upkeep_due = false;
-
-    batch->part_to_run = batch->part_to_report = disk_part_from(batch, NODE_DISK_INSTALL);
-
     disk->filling = next_batch;
-    disk->in_flight = batch;
-    disk->in_flight_since_ms = node->now_ms;
-    disk->progress_age_ms = disk->backlog_age_ms = 0;
-    disk->seen_batch_reads = atomic_load_explicit(&disk->batch_reads, memory_order_relaxed);
-    atomic_store_explicit(&disk->has_applied, false, memory_order_relaxed);
-    node->world.disk_submit(node->world.arg, batch);
+    submit(node, batch);
 }
 
 /* ---- detecting a slow disk ------------------------------------------------------------------- */

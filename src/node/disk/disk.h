@@ -199,7 +199,7 @@ void disk_resume(struct group *group); /* moves the parked entries to the next b
 bool disk_uses_state_machine(const struct node *node);
 
 /* ---- submitting a batch --------------------------------------------------------------------- */
-/* Submits the filled batch to the disk thread, unless the thread is busy or no work is due. */
+/* Submits the filled batch to the disk thread, unless the thread is busy, no work is due, or space is lacking. */
 void disk_hand_over(struct node *node);
 bool disk_is_idle(const struct node *node); /* no batch is running, and no work is due */
 /* Returns the batch's first part at or after `part`, or NODE_DISK_PARTS if there is none. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps a node working while its disk fills up. The node first refuses new messages. It accepts deletes for as long as
- * possible, and never refuses reads or Raft votes.
+ * possible, and never refuses reads.
  *
  * The disk thread measures the free space once a second. A measurement yields two values, enum space_level and enum
  * space_reserve (space.h). The arrays level_refusals and reserve_refusals say what the node refuses for each value.
@@ -12,6 +12,12 @@
  *
  * One second of requests can fill a disk. So between two measurements, the node accepts log entries only up to a
  * fraction of the free space, called the *share*. It measures again as soon as half of the share is used.
+ *
+ * Another program can take all free space at any moment, also that of the ballast. So each measurement *preallocates*
+ * some space in the files of the Raft log and of the write-ahead log. It serves the writes until the next measurement,
+ * and after that the elections, without which reads would stop. When it is used up too, the disk batches wait for free
+ * space (space_fits). The promise file is overwritten in place, and needs none. The store itself checks the space for
+ * flushes, compactions and purges (store/rocks_space.c).
  *
  * The free space is *low* below the soft limit, storage.soft_free_bytes, and the disk is *full* below the hard limit. A
  * node that has used up its reserve (space.h) is *exhausted*, and refuses deletes too. */
@@ -33,6 +39,9 @@ enum {
     /* The share is the free space divided by this number. It is small because each entry is also written to the
      * write-ahead log and to a table, and because the entries of the previous share may not be on the disk yet. */
     SHARE_DIVISOR = 32,
+    PREALLOCATED_BYTES = 512 << 10,
+    LOST_BYTES = 64 << 10,         /* with less free space, the reserve is lost */
+    BATCH_MARGIN_BYTES = 32 << 10, /* for what a disk batch writes beyond the size of its entries and rows */
 };
 
 enum refusal {
@@ -44,6 +53,8 @@ enum refusal {
     WORK_REPLICATION = 8,     /* installs, and appends that can commit without this node */
     WORK_NEEDED_ENTRIES = 16, /* also appends that cannot commit without this node (is_needed_for_commit) */
     WORK_DELETE_ENTRIES = 32, /* extends WORK_REPLICATION to the commands of WORK_DELETES */
+    /* In any role: */
+    WORK_UPKEEP = 64, /* the node's own writes that can wait (space_refuses_upkeep) */
 };
 
 static const unsigned level_refusals[SPACE_LEVELS] = {
@@ -56,8 +67,10 @@ static const unsigned level_refusals[SPACE_LEVELS] = {
  * because some are already in flight. The space that is left after that lets the node answer reads, vote and
  * restart. */
 static const unsigned reserve_refusals[RESERVE_STATES] = {
-    [RESERVE_EXHAUSTED] = WORK_DELETES,
-    [RESERVE_OVERDRAWN] = WORK_DELETES | WORK_DELETE_ENTRIES,
+    [RESERVE_IN_USE] = WORK_UPKEEP,
+    [RESERVE_EXHAUSTED] = WORK_UPKEEP | WORK_DELETES,
+    [RESERVE_OVERDRAWN] = WORK_UPKEEP | WORK_DELETES | WORK_DELETE_ENTRIES,
+    [RESERVE_LOST] = WORK_UPKEEP | WORK_DELETES | WORK_DELETE_ENTRIES,
 };
 
 enum ballast_state {
@@ -79,6 +92,7 @@ struct space {
     enum space_reserve reserve;
     atomic_uint_fast64_t table_bytes;
     atomic_uint free_mb;
+    uint64_t writable_bytes;                /* free or preallocated */
     uint64_t share_bytes, share_used_bytes; /* the share, and the bytes of log entries accepted since the measurement */
 };
 
@@ -131,6 +145,26 @@ bool space_is_low(const struct node *node)
 {
     enum space_level level = atomic_load_explicit(&node->space->level, memory_order_relaxed);
     return (level_refusals[level] & WORK_APPENDS) != 0;
+}
+
+bool space_refuses_replication(const struct node *node)
+{
+    return refuses(node, WORK_REPLICATION);
+}
+
+bool space_refuses_upkeep(const struct node *node)
+{
+    return refuses(node, WORK_UPKEEP);
+}
+
+bool space_is_lost(const struct node *node)
+{
+    return node->space->reserve == RESERVE_LOST;
+}
+
+bool space_fits(const struct node *node, uint64_t bytes)
+{
+    return node->space->reserve == RESERVE_UNUSED || bytes + BATCH_MARGIN_BYTES <= node->space->writable_bytes;
 }
 
 /* ---- what a leader refuses: loop ------------------------------------------------------------- */
@@ -193,8 +227,10 @@ static bool are_half_exhausted(const struct group *group)
 
 bool space_is_exhausted_for(const struct group *group, uint8_t kind)
 {
-    if (!space_refuses_appends(group) || frees_space(kind))
+    if (!space_refuses_appends(group))
         return false;
+    if (frees_space(kind)) /* only after a compaction; until then it takes space */
+        return space_is_lost(group->node);
     return refuses(group->node, WORK_DELETES) || are_half_exhausted(group);
 }
 
@@ -340,6 +376,12 @@ static enum space_reserve measure_reserve(struct node *node, const struct space_
         return RESERVE_UNUSED;
     }
 
+    /* When some space returns, the node takes a new reserve from it. */
+    if (measured->free_bytes < LOST_BYTES) {
+        space->uses_reserve = false;
+        return RESERVE_LOST;
+    }
+
     /* The space has just run out. Take a fraction of what is left as the reserve, and count the store's writes from now
      * on. */
     if (!space->uses_reserve) {
@@ -417,16 +459,20 @@ static enum space_level level_of(const struct space_measurement *measured, uint6
     return SPACE_ENOUGH;
 }
 
-void space_measure(struct node *node, struct space_measurement *ret)
+enum err space_measure(struct node *node, struct space_measurement *ret, struct why *why)
 {
     uint64_t soft_bytes = TUNED(node, disk_soft_free_bytes);
     uint64_t hard_bytes = TUNED(node, disk_hard_free_bytes);
 
     *ret = (struct space_measurement){.level = SPACE_ENOUGH, .reserve = RESERVE_UNUSED};
+    enum err err = store_preallocate(node->store, PREALLOCATED_BYTES, &ret->preallocated_bytes, why);
+    if (err != OK)
+        return err;
+
     read_sizes(node, ret);
     if (ret->total_bytes == 0) { /* a store in memory */
         ret->spare_bytes = UINT64_MAX;
-        return;
+        return OK;
     }
 
     if (adjust_ballast(node, ret)) /* that changes the free space */
@@ -435,6 +481,7 @@ void space_measure(struct node *node, struct space_measurement *ret)
     limit_compactions(node, hard_bytes);
     ret->level = level_of(ret, soft_bytes, hard_bytes);
     ret->reserve = measure_reserve(node, ret);
+    return OK;
 }
 
 /* ---- acting on a measurement: loop ------------------------------------------------------------ */
@@ -596,9 +643,10 @@ bool space_update(struct node *node, const struct space_measurement *measured)
     atomic_store_explicit(&space->free_mb, usable_mb(measured), memory_order_relaxed);
     atomic_store_explicit(&space->table_bytes, measured->table_bytes, memory_order_relaxed);
     space->reserve = measured->reserve;
+    space->writable_bytes = measured->free_bytes + measured->preallocated_bytes;
 
     /* Begin a new share. A store in memory has no limit. */
-    space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : measured->free_bytes / SHARE_DIVISOR;
+    space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : space->writable_bytes / SHARE_DIVISOR;
     space->share_used_bytes = 0;
 
     report_full(node, measured, before);
@@ -632,22 +680,38 @@ static uint32_t count_acceptable(const struct node *node, const struct raft_pack
     return count;
 }
 
-/* Whether a full follower must accept entries after all, because the slot cannot commit them without it. first_refused
- * is the log index of the first entry that it would refuse.
+static uint64_t entries_bytes(const struct raft_packet *packet)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < packet->entries_count; i++)
+        bytes += packet->entries[i].size_bytes;
+    return bytes;
+}
+
+/* Whether a full follower has space for the packet's entries, if they cannot commit without it.
+ *
+ * When a shared disk fills at once, its nodes notice that one after another, and the first one misses some entries. A
+ * new leader may need it to store them before it can serve reads. They may take half of the preallocated space. */
+static bool has_space_for_needed(const struct node *node, const struct raft_packet *packet)
+{
+    if (space_is_lost(node))
+        return space_fits(node, entries_bytes(packet) + PREALLOCATED_BYTES / 2);
+    return !refuses(node, WORK_NEEDED_ENTRIES);
+}
+
+/* Whether a full follower must accept entries after all, because the slot cannot commit them without it. last_refused
+ * is the log index of the last entry that it would refuse; earlier ones may be committed already.
  *
  * Normally the other voters commit such an entry, and this follower catches up later. But their disks may be full too,
  * and deletes would then be stuck behind the entry. So the first call starts a timer. If the entry is still uncommitted
  * after NODE_SPACE_WAIT_MS, the follower accepts entries for NODE_SPACE_NEEDED_MS. */
-static bool is_needed_for_commit(struct group *group, raft_index first_refused)
+static bool is_needed_for_commit(struct group *group, raft_index last_refused)
 {
     uint64_t now_ms = group->node->now_ms;
 
-    if (refuses(group->node, WORK_NEEDED_ENTRIES))
-        return false;
-
     /* refused_index is 0 while no timer runs. The caller resets it when the entry commits. */
     if (group->refused_index == 0) {
-        group->refused_index = first_refused;
+        group->refused_index = last_refused;
         group->refused_ms = now_ms;
     } else if (now_ms - group->refused_ms >= NODE_SPACE_WAIT_MS) {
         group->accept_anyway_until_ms = now_ms + NODE_SPACE_NEEDED_MS;
@@ -676,8 +740,8 @@ static const struct raft_packet *limit_if_full(struct group *group, const struct
         return packet;
 
     /* The packet's entries begin at pos.index + 1. */
-    raft_index first_refused = packet->pos.index + 1 + acceptable_count;
-    if (is_needed_for_commit(group, first_refused))
+    raft_index last_refused = packet->pos.index + packet->entries_count;
+    if (has_space_for_needed(group->node, packet) && is_needed_for_commit(group, last_refused))
         return packet;
 
     /* Accept only the entries before the refused one, because a log can have no gap. */
@@ -695,9 +759,7 @@ const struct raft_packet *space_admit(struct group *group, const struct raft_pac
     if (accepted == NULL)
         return NULL;
 
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < accepted->entries_count; i++)
-        bytes += accepted->entries[i].size_bytes;
+    uint64_t bytes = entries_bytes(accepted);
     if (bytes == 0)
         return accepted;
 

@@ -25,6 +25,7 @@ enum space_reserve {
     RESERVE_IN_USE,    /* the disk has no space to flush the store's rows from memory to a table */
     RESERVE_EXHAUSTED, /* since then, the store has written more than the reserve */
     RESERVE_OVERDRAWN, /* it has written more than twice the reserve */
+    RESERVE_LOST,      /* next to nothing is free, whatever the store has written: another program has taken it */
     RESERVE_STATES
 };
 
@@ -33,6 +34,7 @@ struct space_measurement {
     uint64_t spare_bytes;             /* free_bytes without the space of a released ballast file */
     uint64_t table_bytes;             /* the size of the store's tables */
     uint64_t written_bytes;           /* to the store, since the start */
+    uint64_t preallocated_bytes;      /* what the logs can still take if nothing is free (store_preallocate) */
     enum space_level level;
     enum space_reserve reserve;
 };
@@ -43,8 +45,8 @@ void space_free(struct node *node);
 void space_follow_options(struct node *node, const struct node_options *before);
 
 /* Measures the free space, creates or releases the ballast file, and tells the store how much space its compactions
- * must leave free. Thread: disk */
-void space_measure(struct node *node, struct space_measurement *ret);
+ * must leave free. Also preallocates space for the logs. Errors: as store_preallocate. Thread: disk */
+MUST_USE enum err space_measure(struct node *node, struct space_measurement *ret, struct why *why);
 /* Acts on a measurement: stores it, updates the alarm, reports the free space to the Raft cores, and hands over
  * leadership if space is low. Also begins a new share (space_has_share). Returns true if the old share was used up:
  * writes may have waited for the new one, and the caller must retry them. */
@@ -70,6 +72,15 @@ bool space_is_exhausted_for(const struct group *group, uint8_t kind);
  * stored in *shortened, or NULL if nothing can be accepted. */
 const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet,
                                       struct raft_packet *shortened);
+
+/* Whether this node, as a follower, refuses some of its leaders' entries, and so may fall behind. */
+bool space_refuses_replication(const struct node *node);
+/* Whether this node leaves out the writes of its own that can wait. A timer that writes must ask this first. */
+bool space_refuses_upkeep(const struct node *node);
+/* Whether a disk batch that writes this many bytes may run. If not, it must wait for a later measurement. */
+bool space_fits(const struct node *node, uint64_t bytes);
+/* Whether the reserve is lost. Every disk batch must then end with a measurement, for space_fits. */
+bool space_is_lost(const struct node *node);
 
 /* Returns whether some of the share (space.c) is left. If not, new entries must wait for the next measurement. */
 bool space_has_share(const struct node *node);

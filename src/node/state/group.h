@@ -87,7 +87,7 @@ struct group {
     /* What disk.c last passed to raft_may_lead: whether this node may lead, and its free disk space */
     enum raft_may_lead may_lead;
     uint32_t free_mb;
-    /* For a follower with a full disk (is_needed_for_commit in space.c). refused_index: log index of the first entry
+    /* For a follower with a full disk (is_needed_for_commit in space.c). refused_index: log index of the last entry
      * that it has refused; 0: none. refused_ms: when it did. accept_anyway_until_ms: until then it accepts entries
      * after all. */
     raft_index refused_index;

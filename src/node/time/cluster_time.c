@@ -278,6 +278,8 @@ static void store_trusted(struct node *node)
     struct cluster_time *time = node->time;
     if (llabs((int64_t)time->trusted_ms - (int64_t)time->stored_ms) < TIME_STORE_MS)
         return;
+    if (space_refuses_upkeep(node)) /* a restart then finds an old time, as if the node had been down */
+        return;
 
     struct buf value = BUF_INIT;
     buf_put_le64(&value, time->trusted_ms);

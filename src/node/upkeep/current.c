@@ -16,7 +16,7 @@ void current_each_second(struct group *group, uint64_t time_ms)
      * one fsync. */
     bool is_due =
         upkeep->current_ms == 0 || node->now_ms / CURRENT_INTERVAL_MS != upkeep->current_ms / CURRENT_INTERVAL_MS;
-    if (!is_due || !time_is_known(node))
+    if (!is_due || !time_is_known(node) || space_refuses_upkeep(node))
         return;
 
     if (replica_is_absent(group) || !replica_may(group, REPLICA_READ))

@@ -303,6 +303,8 @@ static raft_index vacate_oldest_file(struct group *group)
     if (can_remove)
         return last_in_file;
 
+    if (space_refuses_upkeep(group->node))
+        return 0;
     disk_move_log(group->node, group->slot);
     return 0;
 }

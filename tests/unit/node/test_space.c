@@ -426,6 +426,126 @@ START_TEST(a_full_follower_accepts_appends_that_need_it)
 }
 END_TEST
 
+static enum err read_err(struct world *world, node_id id)
+{
+    const struct msg_query query = {.kind = MSG_QUERY_CHANNEL, .channel = test_channel("c")};
+    struct test_call call;
+    ck_assert_int_eq(test_call_query(world, id, &call, 0, NODE_LINEARIZABLE, &query, 1000), OK);
+    test_wait(world, &call, 1100);
+    enum err err = call.call.err;
+    test_call_done(&call);
+    return err;
+}
+
+/* Returns a cluster with one message, and with half a MiB free on each disk. */
+static struct world *filled_world(uint32_t nodes)
+{
+    struct world *world = world_of(nodes, 8);
+    ck_assert_int_eq(command_err(world, world_elect(world, 0), test_append("c", "x", NULL)), OK);
+    for (node_id id = 1; id <= nodes; id++)
+        leave(world, id, 50 * MIB);
+    world_run(world, 2000);
+    for (node_id id = 1; id <= nodes; id++)
+        fill(world, id);
+    world_run(world, 5000);
+    return world;
+}
+
+/* A leader hands over to a node that does not answer. A command that waits for the handover, and is larger than the
+ * share, must not make it measure the free space again and again. */
+START_TEST(refused_entries_take_no_space)
+{
+    enum { RANGES = 1000 };
+    static struct range ranges[RANGES];
+    struct world *world = filled_world(2);
+    node_id leader = world_elect(world, 0), other = other_than(leader, leader);
+    leave(world, 1, MIB / 8);
+    leave(world, 2, MIB / 8);
+    world_run(world, 2000);
+
+    for (uint64_t i = 0; i < RANGES; i++)
+        ranges[i] = (struct range){1 + (i << 40), 1 + (i << 40)};
+    struct command command = {.kind = COMMAND_DELETE,
+                              .flags = COMMAND_CLAMP,
+                              .delete_ = {.channel = test_channel("c"), .ranges = ranges, .ranges_count = RANGES}};
+    struct test_call transfer, delete;
+    world_cut(world, leader, other, true);
+    ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, other, 1000), OK);
+    ck_assert_int_eq(test_call_command(world, leader, &delete, 0, command_encode(&command), 1000), OK);
+    ck_assert(world_settle(world, NULL)); /* fails if the node never comes to rest */
+    ck_assert(!transfer.is_done && !delete.is_done);
+
+    world_run(world, 2000);
+    test_call_done(&transfer);
+    test_call_done(&delete);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(timers_leave_the_reserve_to_deletes)
+{
+    struct world *world = filled_world(1);
+    uint64_t written_bytes = store_get_sizes(world->machines[1].store).written_bytes;
+    world_run(world, 150000);
+    ck_assert_uint_eq(store_get_sizes(world->machines[1].store).written_bytes, written_bytes);
+    ck_assert_int_eq(command_err(world, 1, test_delete("c", 1, 1)), OK);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_node_without_a_free_byte_reads_and_recovers)
+{
+    for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
+        struct world *world = filled_world(nodes);
+        for (node_id id = 1; id <= nodes; id++)
+            leave(world, id, 0);
+        world_run(world, 150000);
+        for (node_id id = 1; id <= nodes; id++) {
+            ck_assert_int_eq(command_err(world, id, test_delete("c", 1, 1)), ERR_DISK_FULL);
+            ck_assert_int_eq(read_err(world, id), OK);
+        }
+
+        for (node_id id = 1; id <= nodes; id++)
+            leave(world, id, 600 * MIB);
+        world_run(world, 3000);
+        ck_assert_int_eq(command_err(world, 1, test_append("c", "y", NULL)), OK);
+        world_free(world);
+    }
+}
+END_TEST
+
+/* The simulated disk has no preallocated space, so not even a vote can be stored. */
+START_TEST(an_election_waits_for_space)
+{
+    struct world *world = filled_world(3);
+    node_id leader = world_elect(world, 0), other = other_than(leader, leader), third = other_than(leader, other);
+    leave(world, other, 0);
+    leave(world, third, 0);
+    world_run(world, 2000);
+    world_crash(world, leader, MEMDISK_KEEP_ALL);
+    world_run(world, 60000);
+    ck_assert(machine_is_live(&world->machines[other]) && machine_is_live(&world->machines[third]));
+    ck_assert_uint_eq(world_leader(world, 0), 0);
+
+    leave(world, other, 600 * MIB);
+    leave(world, third, 600 * MIB);
+    world_run(world, 10000);
+    ck_assert_int_eq(command_err(world, other, test_append("c", "y", NULL)), OK);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_full_follower_that_is_behind_answers_reads)
+{
+    struct world *world = world_of(3, 4);
+    node_id leader = world_elect(world, 0), full = other_than(leader, leader);
+    fill(world, full);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    ck_assert_int_eq(read_err(world, full), OK);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_space(void)
 {
     return UNIT_SUITE("space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
@@ -434,5 +554,7 @@ Suite *suite_space(void)
                       deletes_leave_the_last_bytes, a_burst_does_not_fill_the_disk,
                       a_leader_that_refuses_deletes_hands_over, a_leader_stays_if_no_majority_has_room,
                       a_leader_with_room_refuses_what_the_others_cannot_take, one_full_voter_of_two_is_enough_to_refuse,
-                      a_full_follower_that_is_behind_takes_no_deletes);
+                      a_full_follower_that_is_behind_takes_no_deletes, timers_leave_the_reserve_to_deletes,
+                      a_node_without_a_free_byte_reads_and_recovers, an_election_waits_for_space,
+                      refused_entries_take_no_space, a_full_follower_that_is_behind_answers_reads);
 }
