@@ -218,7 +218,7 @@ groups:
           description: "Compaction is slower than the incoming writes."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethewritesstall
       - alert: LetheLogTooLarge
-        # A busy log stays at its limit. While a replica receives a copy, the log may grow to twice the limit.
+        # A busy log stays at its limit. It grows beyond that while a replica receives a copy.
         expr: lethe_raft_log_size_bytes > on (job, cluster, instance) group_left 2 * lethe_raft_log_limit_bytes
         for: 5m
         labels: {severity: warning}

@@ -66,10 +66,10 @@ enum {
     NODE_CATCHUP_OUT_MAX = 2,     /* installs that this node sends at the same time; others wait */
     NODE_CATCHUP_NEEDS_MAX = 256, /* installs that may wait; further requests are dropped, and the core repeats them */
     NODE_CATCHUP_CREDITS = 4,     /* chunks in flight to one receiver */
-    NODE_CATCHUP_REFETCH_MS = 1000, /* after this time without a chunk, the receiver fetches again */
-    NODE_CATCHUP_IDLE_MS = 10000,   /* after this time without a fetch, the session ends */
-    NODE_CATCHUP_PIN_MS = 3600000,  /* a session ends after this time, because it pins a snapshot and the log */
-    NODE_CATCHUP_KEEP_MS = 10000,   /* the log is kept this long after a session, so that the peer can read it */
+    NODE_CATCHUP_REFETCH_MS = 1000,  /* after this time without a chunk, the receiver fetches again */
+    NODE_CATCHUP_IDLE_MS = 10000,    /* after this time without a fetch, the session ends */
+    NODE_CATCHUP_STALL_MS = 3600000, /* it also ends if the peer fetches the same chunk for this long */
+    NODE_CATCHUP_KEEP_MS = 10000,    /* after a session, a peer that gets no closer for this long loses the log */
 
     /* checks */
     NODE_DIGESTS_KEPT = 16,    /* recent digests that each group keeps, to compare with other replicas */

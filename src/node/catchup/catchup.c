@@ -11,6 +11,7 @@ struct catchup *catchup_new(uint32_t slots, void (*on_offer)(struct group *group
     catchup->slots = alloc_array(slots, sizeof(struct slot_catchup));
     catchup->on_offer = on_offer;
     list_init(&catchup->sessions);
+    list_init(&catchup->replays);
     return catchup;
 }
 

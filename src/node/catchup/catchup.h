@@ -39,8 +39,9 @@ enum err sender_order_install(struct group *group, node_id peer, enum node_catch
 void full_sync_call(struct group *group, struct node_call *call);
 /* Returns the index after which the log must be kept for installs, or UINT64_MAX if installs need no entries. */
 raft_index sender_pinned_index(const struct group *group);
-/* Ends all sessions of the slot, so that its log can be compacted. `text` is the reason, for the log message. */
-void sender_unpin(struct group *group, const char *text);
+/* Gives up the installs that keep the log from being compacted through `to`. `text` is the reason, for the log
+ * message. */
+void sender_unpin(struct group *group, raft_index to, const char *text);
 /* Sets ret->transfer_* to the progress of the slot's install on the node ret->node, if one is running. */
 void sender_get_progress(const struct group *group, struct node_replica *ret);
 

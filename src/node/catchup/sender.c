@@ -10,8 +10,10 @@
  * session.
  *
  * Sending all chunks is not yet success. A session succeeds when the Raft core no longer tracks it and the peer's match
- * index is at least T. It fails if the peer is silent for 10 s, after an hour, when the log grows to twice its size
- * limit, and on errors of the store. The peer then receives STOP, and the core tries again later.
+ * index is at least T. It fails if the peer is silent for 10 s or gets no further for an hour, if the disk has no
+ * space for the log that it keeps (sender_unpin), and on errors of the store. The peer then receives STOP, and the core
+ * tries again later. The size of the slot and the rate of writes set no limit, because the next session would meet the
+ * same one.
  *
  * An install is *ordered* if it must be a full one whatever the peer's state, as sender_order_install or the core can
  * demand. */
@@ -73,6 +75,18 @@ struct session {
     uint64_t seek_chunk;
     struct buf seek_cursor;
     uint64_t bytes, rows, started_ms, heard_ms;
+    uint64_t advanced_ms; /* when the peer last asked for a later chunk */
+};
+
+/* After an install, the peer needs the entries that were written meanwhile, which can be many. The log keeps them for
+ * as long as the peer gets closer to its end. */
+struct replay {
+    struct list link; /* in catchup->replays */
+    struct group *group;
+    node_id peer;
+    raft_index after_index; /* the target of the install */
+    uint64_t least_lag;     /* the fewest entries that the peer has lacked so far */
+    uint64_t advanced_ms;   /* when least_lag last fell */
 };
 
 static const char *const reason_names[NODE_CATCHUP_REASONS] = {
@@ -117,6 +131,12 @@ static void session_close(struct session *session)
     group_mark_stats_stale(session->group);
     if (!session->is_task_running)
         session_free(session);
+}
+
+static void replay_free(struct replay *replay)
+{
+    list_remove(&replay->link);
+    free(replay);
 }
 
 /* Sends an encoded chunk, without the frame header at its start, because send_frame adds its own. Returns false if
@@ -199,9 +219,14 @@ static void session_succeed(struct session *session)
              session->bytes, session->rows, took_ms);
     atomic_fetch_add_explicit(&node->stats.catchups[mode][session->reason], 1, memory_order_relaxed);
 
-    /* Keep the log after the target for a while: the peer needs those entries next. */
-    catchup_of(group)->kept_after_index = session->install.target.index;
-    catchup_of(group)->kept_until_ms = node->now_ms + NODE_CATCHUP_KEEP_MS;
+    struct replay *replay = alloc_zero(sizeof(*replay));
+    *replay = (struct replay){.group = group,
+                              .peer = session->peer,
+                              .after_index = session->install.target.index,
+                              .least_lag = group->last.index - session->install.target.index,
+                              .advanced_ms = node->now_ms};
+    list_init(&replay->link);
+    list_append(&node->catchup->replays, &replay->link);
 
     session_close(session);
 }
@@ -539,7 +564,7 @@ void sender_start_or_queue(struct group *group, const struct raft_need *need)
     session->term = raft_current_term(group->raft);
     session->peer_applied_index = need->applied;
     session->is_full_ordered = need->ordered;
-    session->started_ms = session->heard_ms = node->now_ms;
+    session->started_ms = session->heard_ms = session->advanced_ms = node->now_ms;
     list_init(&session->link);
     list_append(&node->catchup->sessions, &session->link);
 
@@ -689,6 +714,8 @@ static void session_handle_fetch(struct session *session, const struct chunk_fet
         session->has_received_fetch && (fetch->number <= session->last_requested_chunk || session->has_lost_link);
     bool is_in_transit = is_repeat && !session->has_lost_link && link_is_sending(session);
 
+    if (fetch->number > session->last_requested_chunk)
+        session->advanced_ms = session->group->node->now_ms;
     session->last_requested_chunk = fetch->number;
     session->chunk_limit = fetch->number + fetch->credits;
     session->has_received_fetch = true;
@@ -765,8 +792,28 @@ static void refill_tokens(struct node *node)
     catchup->tokens = MIN(catchup->tokens, tokens_max);
 }
 
+/* Frees the replay if its peer has stopped getting closer: it has caught up, or is down, or is slower than the
+ * writes. */
+static void replay_tick(struct replay *replay)
+{
+    uint64_t now_ms = replay->group->node->now_ms;
+    struct raft_status status;
+    raft_status(replay->group->raft, &status);
+    const struct raft_progress_status *peer = group_find_progress(&status, replay->peer);
+
+    if (peer != NULL && status.last.index - peer->match < replay->least_lag) {
+        replay->least_lag = status.last.index - peer->match;
+        replay->advanced_ms = now_ms;
+    }
+    if (now_ms - replay->advanced_ms >= NODE_CATCHUP_KEEP_MS)
+        replay_free(replay);
+}
+
 void sender_tick(struct node *node)
 {
+    LIST_EACH (item, &node->catchup->replays)
+        replay_tick(CONTAINER_OF(item, struct replay, link));
+
     refill_tokens(node);
     LIST_EACH (item, &node->catchup->sessions) {
         struct session *session = CONTAINER_OF(item, struct session, link);
@@ -774,8 +821,8 @@ void sender_tick(struct node *node)
             continue;
         if (node->now_ms - session->heard_ms > NODE_CATCHUP_IDLE_MS)
             session_fail(session, ERR_TIMEOUT, "the peer fetched nothing for too long");
-        else if (node->now_ms - session->started_ms > NODE_CATCHUP_PIN_MS)
-            session_fail(session, ERR_TIMEOUT, "it took too long: it keeps the log from being compacted");
+        else if (node->now_ms - session->advanced_ms > NODE_CATCHUP_STALL_MS)
+            session_fail(session, ERR_TIMEOUT, "the peer got no further for too long");
         else
             start_next_chunk(session);
     }
@@ -796,33 +843,49 @@ void sender_free(struct node *node)
          item = list_first(&node->catchup->sessions)) {
         session_free(CONTAINER_OF(item, struct session, link));
     }
+    LIST_EACH (item, &node->catchup->replays)
+        replay_free(CONTAINER_OF(item, struct replay, link));
+}
+
+/* Returns the index after which the session needs the slot's log, or UINT64_MAX if it needs none of it. */
+static raft_index session_pinned_index(const struct session *session, const struct group *group)
+{
+    if (session->group != group || session->state == SESSION_ENDED)
+        return UINT64_MAX;
+
+    /* The target of an opening session is not known yet, so it keeps the whole log. */
+    return session->state == SESSION_OPENING ? group->base.index : session->install.target.index;
 }
 
 raft_index sender_pinned_index(const struct group *group)
 {
     const struct node *node = group->node;
     raft_index pin = UINT64_MAX;
-    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next) {
-        const struct session *session = CONTAINER_OF(item, struct session, link);
-        if (session->group != group || session->state == SESSION_ENDED)
-            continue;
+    LIST_EACH (item, &node->catchup->sessions)
+        pin = MIN(pin, session_pinned_index(CONTAINER_OF(item, struct session, link), group));
 
-        /* The target of an opening session is not known yet, so it keeps the whole log. */
-        raft_index needed_after = session->state == SESSION_OPENING ? group->base.index : session->install.target.index;
-        pin = MIN(needed_after, pin);
+    LIST_EACH (item, &node->catchup->replays) {
+        const struct replay *replay = CONTAINER_OF(item, struct replay, link);
+        if (replay->group == group)
+            pin = MIN(pin, replay->after_index);
     }
-
-    const struct slot_catchup *catchup = catchup_of(group);
-    bool is_kept = catchup->kept_after_index != 0 && node->now_ms < catchup->kept_until_ms;
-    if (is_kept)
-        pin = MIN(pin, catchup->kept_after_index);
     return pin;
 }
 
-void sender_unpin(struct group *group, const char *text)
+void sender_unpin(struct group *group, raft_index to, const char *text)
 {
-    end_sessions(group, ERR_TIMEOUT, text);
-    catchup_of(group)->kept_after_index = 0;
+    struct catchup *catchup = group->node->catchup;
+    LIST_EACH (item, &catchup->sessions) {
+        struct session *session = CONTAINER_OF(item, struct session, link);
+        if (session_pinned_index(session, group) < to)
+            session_fail(session, ERR_TIMEOUT, text);
+    }
+
+    LIST_EACH (item, &catchup->replays) {
+        struct replay *replay = CONTAINER_OF(item, struct replay, link);
+        if (replay->group == group && replay->after_index < to)
+            replay_free(replay);
+    }
 }
 
 /* ---- what clients see ------------------------------------------------------------------------ */

@@ -33,9 +33,7 @@ struct receiver {
 
 struct slot_catchup {
     struct receiver receiver;
-    struct msg_sink *sink;       /* owned: writes the rows of the install. Thread: disk */
-    raft_index kept_after_index; /* log entries after this index are kept until kept_until_ms; 0: none */
-    uint64_t kept_until_ms;
+    struct msg_sink *sink;                   /* owned: writes the rows of the install. Thread: disk */
     node_id ordered_peer;                    /* the peer on which sender_order_install last forced a full install */
     enum node_catchup_reason ordered_reason; /* the reason for that install */
 };
@@ -53,6 +51,7 @@ struct catchup {
 
     /* sender.c */
     struct list sessions;                                /* struct session */
+    struct list replays;                                 /* struct replay */
     struct waiting_need waiting[NODE_CATCHUP_NEEDS_MAX]; /* oldest first */
     uint32_t waiting_count;
     bool was_session_freed; /* since the last call of sender_run */

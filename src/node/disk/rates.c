@@ -10,7 +10,8 @@ enum {
     CHECK_MIN_BYTES_PER_S = 8 << 20,
     COPY_MIN_BYTES_PER_S = 32 << 20,
     COMPRESSION = 4, /* assumed ratio of the size of rows to the size of their SST files */
-    DAY_MS = 24 * 3600 * 1000,
+    HOUR_MS = 3600 * 1000,
+    DAY_MS = 24 * HOUR_MS,
     BURST_US = 1000000 /* a task that has fallen behind may exceed its rate to make up for at most this much time */
 };
 
@@ -30,10 +31,10 @@ uint64_t rate_for_check(uint64_t store_bytes, uint64_t interval_ms)
 
 uint64_t rate_for_copy(uint64_t store_bytes, uint32_t slots)
 {
-    /* The whole store should be copied within a day. A store with few slots must be copied faster, because the copy of
-     * one slot is abandoned after NODE_CATCHUP_PIN_MS, and up to NODE_CATCHUP_OUT_MAX copies share the rate. For
-     * example, with a limit of 1 hour and 2 copies at a time, 16 slots must take at most 8 hours. */
-    uint64_t all_slots_ms = (uint64_t)NODE_CATCHUP_PIN_MS * MAX(slots, 1) / NODE_CATCHUP_OUT_MAX;
+    /* The whole store should be copied within a day. A store with few slots is copied faster: the copy of one slot
+     * should take at most an hour, because purges wait for its snapshot. Up to NODE_CATCHUP_OUT_MAX copies share the
+     * rate. For example, with 2 copies at a time, 16 slots should take at most 8 hours. */
+    uint64_t all_slots_ms = (uint64_t)HOUR_MS * MAX(slots, 1) / NODE_CATCHUP_OUT_MAX;
     return rate_for(store_bytes, MIN(all_slots_ms, DAY_MS), COPY_MIN_BYTES_PER_S);
 }
 

@@ -3,7 +3,7 @@
  *
  * A replica keeps the largest of: log_keep_applied entries before the applied index, all entries of the last
  * log_keep_hours, and log_min_keep entries. log_max_bytes is the upper bound. Entries that are not applied yet
- * always stay. Entries that an install needs stay too, until the log reaches twice the upper bound.
+ * always stay. Entries that an install needs stay too, even beyond that bound, unless the disk is low.
  *
  * All slots share the log files. When the files are much larger than the entries still in them, the entries in the
  * oldest file are removed early, so that the file can be deleted. Otherwise a quiet slot would keep that file for
@@ -20,6 +20,7 @@
 #include "node/calls/calls.h"
 #include "node/catchup/catchup.h"
 #include "node/disk/disk.h"
+#include "node/disk/space.h"
 #include "node/health/alarm.h"
 #include "node/limits.h"
 #include "node/upkeep/state.h"
@@ -216,15 +217,6 @@ static raft_index limit_to_removable(const struct group *group, raft_index to, c
     return to;
 }
 
-/* Ends the installs that this node sends and that keep the log from being compacted, once the log is twice as large as
- * log_max_bytes. */
-static void end_installs_if_log_too_large(struct group *group)
-{
-    uint64_t max_bytes = group->node->options.log_max_bytes;
-    if (max_bytes != 0 && group_log_bytes(group) > 2 * max_bytes && sender_pinned_index(group) != UINT64_MAX)
-        sender_unpin(group, "the log has grown to twice log_max_bytes");
-}
-
 /* ---- removing entries ------------------------------------------------------------------------ */
 
 /* Whether an install, or the removal of the replica, is about to reset the log. The Raft core may then no longer
@@ -359,7 +351,8 @@ void group_log_each_second(struct group *group, uint64_t time_ms)
     if (must_estimate_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     sample_applied(group, time_ms);
-    end_installs_if_log_too_large(group);
+    if (space_is_low(group->node))
+        sender_unpin(group, required_by_size(group), "the disk is low, and the Raft log is above its limit");
 
     const char *blocked_by;
     raft_index by_options = target_by_options(group, time_ms);

@@ -1179,6 +1179,125 @@ START_TEST(a_repeated_end_of_an_install_leaves_no_work)
 }
 END_TEST
 
+/* ---- a busy slot ------------------------------------------------------------------------------ */
+
+enum { LOG_MAX_BYTES = 2000, SENDS_PER_LOG = 20 /* these fill more than LOG_MAX_BYTES */ };
+
+/* The peer has begun a delta, whose chunks do not arrive. Meanwhile the log has grown far beyond its limit. */
+static struct rig *rig_with_busy_install(void)
+{
+    static struct raft_options limits;
+    raft_options_init(&limits, SLOT, /* self */ 1, /* boot */ 1);
+    limits.append_max_entries = limits.inflight_max_packets = 1;
+
+    struct world_options options = short_log(/* seed */ 13);
+    options.node.catchup_chunk_rows = SMALL_CHUNK;
+    options.node.log_max_bytes = LOG_MAX_BYTES;
+    options.limits = &limits;
+    struct rig *rig = rig_of(&options);
+    (void)leave_behind(rig, SHORT_OUTAGE);
+    begin_stalled_install(rig, /* delivered */ 2);
+
+    send_many(rig, 10 * SENDS_PER_LOG);
+    run(rig, SHORTEN_MS);
+    ck_assert_uint_gt(view_of(rig, rig->leader).log_bytes, 10 * LOG_MAX_BYTES);
+    return rig;
+}
+
+static void expect_one_install(struct rig *rig)
+{
+    expect_equal(rig);
+    ck_assert_uint_eq(failed_sessions(rig), 0);
+    ck_assert_uint_eq(catchups(rig, NODE_BY_DELTA) + catchups(rig, NODE_BY_FULL), 1);
+}
+
+static void expect_short_log(struct rig *rig)
+{
+    ck_assert_uint_le(view_of(rig, rig->leader).log_bytes, LOG_MAX_BYTES);
+}
+
+/* Ends the install. The peer then gets only a few entries in a second. */
+static void end_install_on_slow_link(struct rig *rig)
+{
+    rig->world->weather.delay_ms = 2 * ONE_TICK_MS;
+    deliver_all_chunks(rig);
+    for (int tick = 0; catchups(rig, NODE_BY_DELTA) == 0; tick++) {
+        ck_assert_int_lt(tick, MINUTE_MS / ONE_TICK_MS);
+        run(rig, ONE_TICK_MS);
+    }
+}
+
+START_TEST(the_log_is_kept_until_a_replica_has_caught_up)
+{
+    struct rig *rig = rig_with_busy_install();
+
+    end_install_on_slow_link(rig);
+    run(rig, NODE_CATCHUP_KEEP_MS + SHORTEN_MS);
+    ck_assert_uint_lt(view_of(rig, rig->peer).applied_index + SENDS_PER_LOG, view_of(rig, rig->leader).applied_index);
+
+    run(rig, 2 * MINUTE_MS);
+    expect_one_install(rig);
+    expect_short_log(rig);
+    rig_free(rig);
+}
+END_TEST
+
+START_TEST(the_log_is_not_kept_for_a_replica_that_gets_no_closer)
+{
+    struct rig *rig = rig_with_busy_install();
+    end_install_on_slow_link(rig);
+
+    world_crash(rig->world, rig->peer, MEMDISK_KEEP_ALL);
+    run(rig, NODE_CATCHUP_KEEP_MS + SHORTEN_MS);
+
+    expect_short_log(rig);
+    rig_free(rig);
+}
+END_TEST
+
+START_TEST(a_low_disk_ends_an_install_that_keeps_a_large_log)
+{
+    struct rig *rig = rig_with_busy_install();
+    uint64_t low_bytes = rig->world->options.node.disk_soft_free_bytes * 3 / 4;
+
+    /* The other disk is low first, so that the slot keeps its leader. */
+    memdisk_set_free(machine_of(rig, rig->third)->disk, low_bytes);
+    run(rig, SHORTEN_MS);
+    ck_assert_uint_eq(failed_sessions(rig), 0);
+    memdisk_set_free(machine_of(rig, rig->leader)->disk, low_bytes);
+    run(rig, SHORTEN_MS);
+
+    ck_assert_uint_eq(view_of(rig, rig->leader).leader, rig->leader);
+    ck_assert_uint_eq(failed_sessions(rig), 1);
+    expect_short_log(rig);
+
+    /* The next install keeps only a short log, and may go on. */
+    run(rig, NEXT_INSTALL_MS);
+    deliver_all_chunks(rig);
+    run(rig, INSTALL_MS);
+    expect_equal(rig);
+    ck_assert_uint_eq(failed_sessions(rig), 1);
+    rig_free(rig);
+}
+END_TEST
+
+START_TEST(an_install_may_take_hours_but_not_stall)
+{
+    struct rig *rig = rig_new((struct setup){.seed = 13, .chunk_rows = SMALL_CHUNK});
+    (void)leave_behind(rig, SHORT_OUTAGE);
+    begin_stalled_install(rig, /* delivered */ 2);
+
+    run(rig, 2 * MINUTE_MS);
+    lose_chunks_after(rig, 1);
+    run(rig, NODE_CATCHUP_STALL_MS - MINUTE_MS);
+    ck_assert_uint_eq(failed_sessions(rig), 0);
+
+    run(rig, 2 * MINUTE_MS);
+    ck_assert_uint_eq(failed_sessions(rig), 1);
+    rig_free(rig);
+}
+END_TEST
+
 /* ---- clients during an install ---------------------------------------------------------------- */
 
 START_TEST(writes_continue_during_an_install)
@@ -1765,7 +1884,9 @@ Suite *suite_catchup(void)
         a_delta_waits_for_space_on_the_receivers_disk, lost_chunks_are_sent_again, chunks_on_a_slow_link_are_sent_once,
         an_install_that_meets_a_limit_fails, an_install_survives_a_change_of_leader,
         a_chunk_of_an_ended_install_is_refused, a_chunk_with_a_flipped_bit_is_refused,
-        a_repeated_end_of_an_install_leaves_no_work, writes_continue_during_an_install,
+        a_repeated_end_of_an_install_leaves_no_work, the_log_is_kept_until_a_replica_has_caught_up,
+        the_log_is_not_kept_for_a_replica_that_gets_no_closer, a_low_disk_ends_an_install_that_keeps_a_large_log,
+        an_install_may_take_hours_but_not_stall, writes_continue_during_an_install,
         a_replica_serves_no_reads_during_an_install, a_replica_forwards_writes_during_an_install,
         the_leader_estimates_how_long_an_install_still_takes, equal_replicas_are_reported_as_checked,
         a_replica_that_differs_from_the_majority_is_repaired,
