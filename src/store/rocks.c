@@ -922,33 +922,46 @@ static void close_db(struct rocks *rocks)
     rocks->db = NULL;
 }
 
-/* Called after a read-only open. If batches are missing from the middle of the write-ahead log, RocksDB reads past
- * that gap, which gives a state that never existed. In that case, this opens the database again with only the part
- * of the log before the gap. The files do not change. */
-static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
+/* Opens the database read-only, with the files of the write-ahead log that are in wal_dir. */
+static enum err open_with_wal_in(struct rocks *rocks, const char *wal_dir, struct why *why)
 {
-    uint64_t last_before_gap;
-    rocks->has_gap = rocks_find_common_gap(&rocks->engine, &last_before_gap);
-    if (!rocks->has_gap)
-        return OK;
-
     close_db(rocks);
-    enum err err = rocks_plan_cut(rocks, last_before_gap, &rocks->gap_cut, why); /* only finds the position */
-    if (err != OK)
-        return err;
+    rocksdb_options_set_wal_dir(rocks->options.db, wal_dir);
+    return open_db(rocks, /* read_only */ true, why);
+}
 
-    /* The preview is a temporary directory that shows the log as if it ended at the gap. It needs /dev/shm and /proc.
-     * The open reads the whole log into memory, so the preview is not needed afterwards. */
+/* The open reads the whole log into memory, so the preview is not needed afterwards. */
+static enum err open_as_if_cut(struct rocks *rocks, const struct rocks_wal_cut *cut, struct why *why)
+{
     struct rocks_wal_preview preview;
-    err = rocks_preview_cut(&rocks->gap_cut, &preview, why);
-    if (err == OK) {
-        rocksdb_options_set_wal_dir(rocks->options.db, preview.dir);
-        err = open_db(rocks, /* read_only */ true, why);
-    }
+    enum err err = rocks_preview_cut(cut, &preview, why);
+    if (err == OK)
+        err = open_with_wal_in(rocks, preview.dir, why);
     enum err cleanup_err = rocks_wal_preview_done(&preview, err == OK ? why : NULL);
     if (err == ERR_IO || err == ERR_DISK_FAILED)
-        (void)why_wrap(why, "cannot read the write-ahead log up to its gap, which needs /proc and a writable /dev/shm");
+        (void)why_wrap(why,
+                       "cannot read the write-ahead log up to its hole, which needs /proc and a writable /dev/shm");
     return err == OK ? cleanup_err : err;
+}
+
+/* Opens the tables, and then adds the write-ahead log up to its first hole, unless rocks->ignores_wal. No file
+ * changes. */
+static enum err open_read_only(struct rocks *rocks, struct why *why)
+{
+    /* RocksDB cannot be told to ignore the log. So name a directory that always exists, and has no such files. */
+    enum err err = open_with_wal_in(rocks, "/dev", why);
+    if (err != OK || rocks->ignores_wal)
+        return err;
+
+    /* Damaged tables cannot tell where the log must continue. A restore then reads all of it. */
+    struct rocks_wal_cut cut;
+    err = rocks_plan_cut(rocks, &cut, why);
+    if (err == OK && cut.removes_bytes)
+        err = open_as_if_cut(rocks, &cut, why);
+    else if (err == OK || err == ERR_LOG_TOO_SHORT)
+        err = open_with_wal_in(rocks, rocks->db_dir, why);
+    rocks_wal_cut_done(&cut);
+    return err;
 }
 
 /* Runs the self-test of the purge (rocks_selftest.c). Call it before compactions are switched on: the test would
@@ -998,12 +1011,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
      * fails. */
     rocksdb_options_set_create_if_missing(rocks->options.db, create);
     rocksdb_options_set_create_missing_column_families(rocks->options.db, !rocks_has_promise(engine));
-    err = open_db(rocks, options->read_only, why);
-
-    /* If the write-ahead log has lost batches in its middle, use only the batches before them. A writable open finds no
-     * such gap: a starting node first opens read-only, and truncates the log there (rocks_accept_wal). */
-    if (err == OK && options->read_only)
-        err = reopen_before_gap(rocks, why);
+    err = options->read_only ? open_read_only(rocks, why) : open_db(rocks, /* read_only */ false, why);
     if (err != OK)
         return err;
 
@@ -1026,7 +1034,6 @@ static void rocks_close(struct engine *engine)
     struct rocks *rocks = rocks_of(engine);
     rocks_space_stop(&rocks->space);
     close_db(rocks);
-    rocks_wal_cut_done(&rocks->gap_cut);
     free(rocks->wal.path);
 
     if (rocks->write_options != NULL)

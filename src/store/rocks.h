@@ -22,12 +22,12 @@ struct rocks_space {
     bool is_auto_compaction_on[ROCKS_COLUMN_FAMILIES]; /* guarded by `options_lock` */
 };
 
-/* A cut of the write-ahead log truncates it, so that it ends with a given batch (rocks_wal_files.c). */
+/* A cut of the write-ahead log removes its first hole, and all that follows it (rocks_wal_files.c). */
 struct rocks_wal_cut {
-    struct file_names files;  /* the paths of all its files, oldest first */
-    size_t last_file;         /* the index of the last file that keeps anything; later ones become empty */
-    uint64_t last_file_bytes; /* what that file keeps */
-    bool removes_bytes;       /* false: the log already ends there */
+    struct file_names files;                      /* the paths of all files of the log, oldest first */
+    uint64_t *kept_bytes;                         /* owned; the size of each file after the cut */
+    bool removes_bytes;                           /* false: the log has no hole */
+    uint64_t last_batches[ROCKS_COLUMN_FAMILIES]; /* of each column family, from its tables and the log that is kept */
 };
 
 struct rocks {
@@ -50,9 +50,7 @@ struct rocks {
     char *promise_path; /* owned; path of the promise file */
     int promise_fd;     /* owned; -1 until open_promise, or if read-only */
     bool is_read_only;
-    /* Only if read-only: the write-ahead log has a gap, and the database was opened as if `gap_cut` had been made. */
-    bool has_gap;
-    struct rocks_wal_cut gap_cut;
+    bool ignores_wal; /* set before a read-only open, which then shows only the rows of tables */
     /* A table is damaged, so nothing is compacted. The file `damage` preserves this flag across restarts. */
     atomic_bool is_damaged;
     bool was_damaged_at_open;
@@ -135,28 +133,21 @@ void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t
  * Errors: ERR_LOG_TOO_SHORT  data was lost: a column family lacks a batch, or has a damaged table
  *         ERR_DISK_FAILED */
 MUST_USE enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, struct why *why);
+/* The two halves of rocks_read_last_batch, with its errors: reads the number of the last batch of each column family,
+ * and checks that these are equal. */
+MUST_USE enum err rocks_read_last_batches(struct rocks *rocks, uint64_t ret[ROCKS_COLUMN_FAMILIES], struct why *why);
+MUST_USE enum err rocks_common_last_batch(const uint64_t last_batches[ROCKS_COLUMN_FAMILIES], uint64_t *ret_number,
+                                          struct why *why);
 /* Takes the bytes of a batch as the write-ahead log stores them, and returns the number in its batch marker. Returns 0
  * if the batch does not end with a marker. */
 uint64_t rocks_batch_number(struct bytes batch);
-/* Returns whether both column families have a gap after the same batch, and sets *ret_last_before to its number.
- * Returns false if the markers cannot be read. */
-bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before);
-/* The last step of checking the write-ahead log at a start. The caller has opened the database read-only, and has found
- * that the batches up to last_batch include all synced ones. If a gap follows last_batch, this function cuts the log
- * there, so that the open for writing sees the same batches.
- *
- * Sets *ret_is_intact to false if the log is missing or had bytes after last_batch. That is no error, since no synced
- * batch was lost; the node only logs a warning. Errors: as in sys/file.h */
-MUST_USE enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_is_intact, struct why *why);
 
 /* Returns the total size of the files of the write-ahead log, or 0 if they cannot be listed (rocks_wal_files.c). */
 uint64_t rocks_wal_bytes(const struct rocks *rocks);
 uint64_t rocks_wal_preallocate(struct engine *engine, uint64_t bytes); /* engine_ops.preallocate */
-/* Finds where to cut the write-ahead log so that it ends with last_batch: in which file, and after how many bytes.
- * Changes no file. The database must not be open for writing. Call rocks_wal_cut_done, also after an error.
- * Errors: as in sys/file.h */
-MUST_USE enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct rocks_wal_cut *ret,
-                                 struct why *why);
+/* Finds the first hole of the write-ahead log. Changes no file. The database must be open read-only, without its log.
+ * Call rocks_wal_cut_done, also after an error. Errors: as rocks_read_last_batch, and as in sys/file.h */
+MUST_USE enum err rocks_plan_cut(struct rocks *rocks, struct rocks_wal_cut *ret, struct why *why);
 
 /* Makes a planned cut durably. The database must not be open for writing. Errors: as in sys/file.h */
 MUST_USE enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why);
@@ -166,8 +157,8 @@ struct rocks_wal_preview {
     int *fds;  /* owned; the files to which the links in `dir` point */
     size_t fds_count;
 };
-/* Creates a preview of the cut, so that a starting node can check the database before it changes any file. Call
- * rocks_wal_preview_done, also after an error. Errors: as in sys/file.h */
+/* Creates a preview of the cut, for a reader that must change no file. Call rocks_wal_preview_done, also after an
+ * error. Errors: as in sys/file.h */
 MUST_USE enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_preview *ret, struct why *why);
 
 /* Removes the preview's directory, and frees the preview. Errors: as in sys/file.h */

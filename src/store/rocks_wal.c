@@ -15,10 +15,7 @@
  *
  * The database is consistent if both column families have marker 0 and one other marker, with the same number.
  *
- * A power cut can leave a gap too, because the disk may store unsynced pages and files in any order. Such a gap is
- * only in the log and never in tables, since a flush first syncs the log. So both column families lack the same
- * batches. A starting node can repair that: it opens the database read-only, with only the batches before the gap.
- * If the database passes the checks in that state, the node cuts the log at the gap. */
+ * The numbers also show which records of the log continue the tables (rocks_wal_files.c). */
 #include <inttypes.h>
 
 #include "store/internal.h"
@@ -69,10 +66,10 @@ uint64_t rocks_batch_number(struct bytes batch)
 /* The markers of one column family. A number is 0 if there is no such marker. */
 struct markers {
     uint64_t count;
-    uint64_t lowest, second_lowest, highest;
+    uint64_t lowest, highest;
 };
 
-/* Counts the batch markers of a column family, and notes the numbers of the first two and of the last. */
+/* Counts the batch markers of a column family, and notes the numbers of the first and of the last. */
 static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, struct markers *ret)
 {
     struct rocks_key first, end;
@@ -95,8 +92,6 @@ static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, s
             err = ERR_CORRUPT;
         if (ret->count == 0)
             ret->lowest = ret->highest;
-        if (ret->count == 1)
-            ret->second_lowest = ret->highest;
         ret->count++;
     }
 
@@ -115,12 +110,12 @@ static bool has_gap(const struct markers *markers)
     return markers->count != 2 || markers->lowest != 0;
 }
 
-enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, struct why *why)
+enum err rocks_read_last_batches(struct rocks *rocks, uint64_t ret[ROCKS_COLUMN_FAMILIES], struct why *why)
 {
     struct markers markers[ROCKS_COLUMN_FAMILIES];
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
         const char *name = rocks_column_family_names[cf];
-        enum err err = read_markers(rocks_of(engine), cf, &markers[cf]);
+        enum err err = read_markers(rocks, cf, &markers[cf]);
         if (err == ERR_CORRUPT)
             return why_set(why, ERR_LOG_TOO_SHORT, "a table of column family '%s' is damaged; " STORE_RESYNC_TEXT,
                            name);
@@ -129,11 +124,17 @@ enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, stru
         if (has_gap(&markers[cf]))
             return why_set(why, ERR_LOG_TOO_SHORT,
                            STORE_LOST_WAL_TEXT "column family '%s' has a gap; " STORE_RESYNC_TEXT, name);
+        ret[cf] = markers[cf].highest;
     }
+    return OK;
+}
 
+enum err rocks_common_last_batch(const uint64_t last_batches[ROCKS_COLUMN_FAMILIES], uint64_t *ret_number,
+                                 struct why *why)
+{
     /* Every batch leaves a marker in both column families, so both must end with the same batch. The messages are
      * in ROCKS_DEFAULT. */
-    uint64_t of_messages = markers[ROCKS_DEFAULT].highest, of_delete_log = markers[ROCKS_DELETE_LOG].highest;
+    uint64_t of_messages = last_batches[ROCKS_DEFAULT], of_delete_log = last_batches[ROCKS_DELETE_LOG];
     if (of_messages != of_delete_log)
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL_TEXT "messages end at batch %" PRIu64 ", the delete log at %" PRIu64
@@ -143,40 +144,9 @@ enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, stru
     return OK;
 }
 
-bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before)
+enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, struct why *why)
 {
-    struct markers markers[ROCKS_COLUMN_FAMILIES];
-    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
-        /* A starting node reads the markers again in rocks_read_last_batch, which reports the error. */
-        if (read_markers(rocks_of(engine), cf, &markers[cf]) != OK)
-            return false;
-
-        /* A gap in the middle leaves marker 0, the last marker before the gap, and at least one more. */
-        if (markers[cf].lowest != 0 || markers[cf].count <= 2)
-            return false;
-    }
-
-    *ret_last_before = markers[ROCKS_DEFAULT].second_lowest;
-    return markers[ROCKS_DELETE_LOG].second_lowest == *ret_last_before;
-}
-
-enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_is_intact, struct why *why)
-{
-    struct rocks *rocks = rocks_of(engine);
-    assert(rocks->is_read_only); /* RocksDB must not write to the files while they are cut */
-    *ret_is_intact = false;
-
-    /* If the read-only open has stopped at a gap, it has also planned the cut. */
-    if (rocks->has_gap)
-        return rocks_make_cut(&rocks->gap_cut, why);
-
-    /* There is no gap, but a half-written batch may follow last_batch. RocksDB ignores such a batch, so it only has to
-     * be reported. To detect it, plan a cut after last_batch without making it, and see whether it would remove bytes.
-     *
-     * RocksDB always keeps at least one log file. If there is none, the log was lost. */
-    struct rocks_wal_cut cut;
-    enum err err = rocks_plan_cut(rocks, last_batch, &cut, why); /* initializes `cut` even if it fails */
-    *ret_is_intact = cut.files.count > 0 && !cut.removes_bytes;
-    rocks_wal_cut_done(&cut);
-    return err;
+    uint64_t last_batches[ROCKS_COLUMN_FAMILIES];
+    enum err err = rocks_read_last_batches(rocks_of(engine), last_batches, why);
+    return err == OK ? rocks_common_last_batch(last_batches, ret_number, why) : err;
 }

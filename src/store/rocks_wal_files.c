@@ -3,8 +3,12 @@
  * not be open for writing, except for rocks_wal_bytes and rocks_wal_preallocate.
  *
  * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is
- * one record, which is divided into fragments so that none crosses the end of a block. This file reads them only to
- * find where a batch ends. */
+ * one record, which is divided into fragments so that none crosses the end of a block.
+ *
+ * After a power cut, the unsynced part of the log can have *holes*: a file or its end is missing, or a page has zeros,
+ * or even a block of a removed file. RocksDB reads past many of these, which gives a state that never existed. So it
+ * must see the log only up to the first hole. That is the first place without an intact record that continues the
+ * tables and the records before it. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -147,7 +151,7 @@ enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
     return err == OK ? rocks_options_keep_wal(&rocks->options, wal_bytes, why) : err;
 }
 
-/* ---- where a batch ends ------------------------------------------------------------------------- */
+/* ---- the first hole ----------------------------------------------------------------------------- */
 
 /* Reads the records of one file, from its beginning. */
 struct wal_reader {
@@ -206,17 +210,55 @@ static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret
 static enum err read_record(struct wal_reader *reader, struct why *why)
 {
     buf_clear(&reader->record);
-    for (;;) {
+    for (bool is_first = true;; is_first = false) {
         enum fragment_type type;
         enum err err = read_fragment(reader, &type, why);
-        if (err != OK || type == FRAGMENT_WHOLE || type == FRAGMENT_LAST)
+        if (err != OK)
             return err;
+        if (is_first != (type == FRAGMENT_WHOLE || type == FRAGMENT_FIRST))
+            return ERR_NOT_FOUND;
+        if (type == FRAGMENT_WHOLE || type == FRAGMENT_LAST)
+            return OK;
     }
 }
 
-/* Sets *ret_bytes to the size of the log file at `path` once the log is cut to end with last_batch. The file keeps all
- * batches before the first one that is damaged or has a number above last_batch. If it keeps none, the size is 0. */
-static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint64_t *ret_bytes, struct why *why)
+/* How far the tables and the records read so far have brought the database. */
+struct wal_position {
+    uint64_t *last_batches; /* of each column family */
+    uint64_t next_sequence; /* RocksDB's number for the next change */
+};
+
+/* Returns whether `record` is the one that follows *position, and if so advances that. */
+static bool advance(struct wal_position *position, struct bytes record)
+{
+    struct reader header = reader_of(record);
+    uint64_t sequence = reader_le64(&header);
+    uint32_t changes = reader_le32(&header);
+    if (header.failed)
+        return false;
+
+    /* Two kinds of records have no marker: an empty one that RocksDB may write when it opens a database, and those of
+     * tools such as ldb. */
+    uint64_t number = rocks_batch_number(record);
+    bool is_empty = changes == 0 && reader_is_done(&header);
+    bool follows = number == 0 && (is_empty || sequence == position->next_sequence);
+
+    /* The column families are flushed at different times, so the tables of one may have this batch already. */
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
+        if (number == position->last_batches[cf] + 1) {
+            position->last_batches[cf] = number;
+            follows = true;
+        }
+    }
+
+    if (follows)
+        position->next_sequence = MAX(position->next_sequence, sequence + changes);
+    return follows;
+}
+
+/* Advances *position through the log file at `path`, and sets *ret_bytes to the offset at which that ends. */
+static enum err measure_kept_prefix(const char *path, struct wal_position *position, uint64_t *ret_bytes,
+                                    struct why *why)
 {
     struct wal_reader reader = {.record = BUF_INIT};
     enum err err = file_open(path, O_RDONLY, 0, &reader.fd, why);
@@ -224,42 +266,37 @@ static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint6
         return err;
 
     *ret_bytes = 0;
-    while ((err = read_record(&reader, why)) == OK) {
-        uint64_t batch_number = rocks_batch_number(buf_bytes(&reader.record));
-        if (batch_number > last_batch)
-            break;
-
-        /* The number 0 means that the record is not a batch of ours: RocksDB writes one when it opens a database. Such
-         * a record is kept only if a kept batch follows it. */
-        if (batch_number != 0)
-            *ret_bytes = reader.offset;
-    }
+    while ((err = read_record(&reader, why)) == OK && advance(position, buf_bytes(&reader.record)))
+        *ret_bytes = reader.offset;
 
     buf_done(&reader.record);
     (void)close(reader.fd);
     return err == ERR_NOT_FOUND ? OK : err; /* ERR_NOT_FOUND: no intact record follows */
 }
 
-enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct rocks_wal_cut *ret, struct why *why)
+enum err rocks_plan_cut(struct rocks *rocks, struct rocks_wal_cut *ret, struct why *why)
 {
     *ret = (struct rocks_wal_cut){0};
-    enum err err = list_files(rocks->db_dir, &ret->files, why);
+    enum err err = rocks_read_last_batches(rocks, ret->last_batches, why);
+    if (err == OK)
+        err = list_files(rocks->db_dir, &ret->files, why);
+    if (err != OK)
+        return err;
 
-    /* Find the file in which the cut falls: the newest one that has a batch to keep. If there is none, the cut falls at
-     * the start of the oldest file. last_file steps backwards, and last_file_bytes stays 0 until that file is found.
-     *
-     * A forward search would stop at the first damaged batch, and that can be too early. For example, a crash leaves
-     * half of batch 7 at the end of a file. After the restart, new batches 7 to 9 go to the next file. They must be
-     * kept. */
-    ret->last_file = ret->files.count;
-    while (err == OK && ret->last_file > 0 && ret->last_file_bytes == 0) {
-        const char *path = ret->files.items[--ret->last_file];
-        uint64_t file_bytes;
+    /* A crash can leave older files, whose rows are all in tables. RocksDB ignores them. */
+    uint64_t first_needed = rocks_property(rocks, "rocksdb.min-log-number-to-keep");
+    struct wal_position position = {ret->last_batches, rocksdb_get_latest_sequence_number(rocks->db) + 1};
+    ret->kept_bytes = alloc_array(ret->files.count + 1, sizeof(*ret->kept_bytes));
+
+    /* Go on after a file that ends early. If that has lost a batch, no later record follows the position. */
+    for (size_t i = 0; err == OK && i < ret->files.count; i++) {
+        const char *path = ret->files.items[i];
+        uint64_t file_bytes = 0;
         err = file_size(path, &file_bytes, why);
-        if (err == OK)
-            err = measure_kept_prefix(path, last_batch, &ret->last_file_bytes, why);
-        if (err == OK && ret->last_file_bytes < file_bytes)
-            ret->removes_bytes = true;
+        ret->kept_bytes[i] = file_bytes;
+        if (err == OK && rocks_table_number(strrchr(path, '/')) >= first_needed)
+            err = measure_kept_prefix(path, &position, &ret->kept_bytes[i], why);
+        ret->removes_bytes |= ret->kept_bytes[i] < file_bytes;
     }
     return err;
 }
@@ -267,6 +304,7 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
 void rocks_wal_cut_done(struct rocks_wal_cut *cut)
 {
     file_names_done(&cut->files);
+    free(cut->kept_bytes);
 }
 
 /* ---- making a cut ------------------------------------------------------------------------------- */
@@ -288,65 +326,49 @@ static enum err truncate_file(const char *path, uint64_t bytes, struct why *why)
 
 enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why)
 {
-    /* The last file that keeps anything is shortened, and all newer ones are emptied. The newest goes first, so that
-     * a crash between two files only leaves a longer log. */
     enum err err = OK;
-    for (size_t i = cut->files.count; err == OK && i > cut->last_file; i--) {
-        bool is_last_file = i - 1 == cut->last_file;
-        err = truncate_file(cut->files.items[i - 1], is_last_file ? cut->last_file_bytes : 0, why);
-    }
+    for (size_t i = 0; err == OK && i < cut->files.count; i++)
+        err = truncate_file(cut->files.items[i], cut->kept_bytes[i], why);
     return err;
 }
 
-/* ---- trying a cut ------------------------------------------------------------------------------- */
+/* ---- reading without a cut ---------------------------------------------------------------------- */
 
-/* Lets a preview show a log file as truncated, without changing the real file. Copies the first `bytes` of the file
- * *fd, closes *fd, and sets *fd to the copy. The caller closes *fd, also after an error.
- *
- * The copy is only in memory (memfd_create). A copy on disk could be left behind by a crash, and would then keep the
- * log's messages even after users have deleted them. */
-static enum err replace_with_shortened_copy(int *fd, uint64_t bytes, struct why *why)
+/* Copies the first `bytes` of the file at `path` to the file `to`. */
+static enum err copy_prefix(const char *path, uint64_t bytes, int to, struct why *why)
+{
+    int from;
+    enum err err = file_open(path, O_RDONLY, 0, &from, why);
+    if (err != OK)
+        return err;
+
+    uint8_t block[BLOCK_BYTES];
+    for (uint64_t at = 0; err == OK && at < bytes; at += sizeof(block)) {
+        size_t got;
+        err = file_pread(from, block, MIN(bytes - at, sizeof(block)), at, &got, why);
+        if (err == OK)
+            err = file_pwrite(to, bytes_of(block, got), at, why);
+    }
+    (void)close(from);
+    return err;
+}
+
+/* Makes the first `bytes` of the file at `path` appear in the preview's directory, under the same name. The copy is
+ * only in memory. One on disk could be left behind by a crash, and would then keep messages that users have deleted. */
+static enum err add_to_preview(struct rocks_wal_preview *preview, const char *path, uint64_t bytes, struct why *why)
 {
     int copy = memfd_create("lethe-wal", MFD_CLOEXEC);
     if (copy < 0)
         return why_set(why, ERR_IO, "cannot create a file in memory: %s", strerror(errno));
+    preview->fds[preview->fds_count++] = copy;
 
-    enum err err = OK;
-    uint8_t block[BLOCK_BYTES];
-    for (uint64_t at = 0; err == OK && at < bytes; at += sizeof(block)) {
-        size_t got;
-        err = file_pread(*fd, block, MIN(bytes - at, sizeof(block)), at, &got, why);
-        if (err == OK)
-            err = file_pwrite(copy, bytes_of(block, got), at, why);
-    }
-
-    (void)close(*fd);
-    *fd = copy;
-    return err;
-}
-
-/* Makes file i of the log appear in the preview's directory, as a symbolic link with the same name. The file stays open
- * in preview->fds until rocks_wal_preview_done, also after an error. */
-static enum err add_to_preview(struct rocks_wal_preview *preview, const struct rocks_wal_cut *cut, size_t i,
-                               struct why *why)
-{
-    const char *path = cut->files.items[i];
-    int *fd = &preview->fds[preview->fds_count];
-    enum err err = file_open(path, O_RDONLY, 0, fd, why);
-    if (err != OK)
-        return err;
-    preview->fds_count++;
-
-    /* The cut shortens the last file that it keeps. The real file must not change, so use a shortened copy in
-     * memory. */
-    if (i == cut->last_file)
-        err = replace_with_shortened_copy(fd, cut->last_file_bytes, why);
+    enum err err = copy_prefix(path, bytes, copy, why);
     if (err != OK)
         return err;
 
-    /* A copy in memory has no path. So each link points to the open descriptor, through /proc. */
+    /* A copy in memory has no path. So a link points to the open descriptor, through /proc. */
     char target[32];
-    (void)snprintf(target, sizeof(target), "/proc/self/fd/%d", *fd);
+    (void)snprintf(target, sizeof(target), "/proc/self/fd/%d", copy);
     char *link = store_path_in(preview->dir, strrchr(path, '/') + 1);
     if (symlink(target, link) != 0)
         err = why_set(why, ERR_IO, "cannot create '%s': %s", link, strerror(errno));
@@ -364,12 +386,10 @@ enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_pre
         return why_set(why, ERR_IO, "cannot create a directory in /dev/shm: %s", strerror(errno));
 
     ret->dir = alloc_string(dir);
-    ret->fds = alloc_array(cut->last_file + 1, sizeof(*ret->fds));
+    ret->fds = alloc_array(cut->files.count, sizeof(*ret->fds));
     enum err err = OK;
-    /* The files after last_file would be empty after the cut, so they are left out. A log without any file also has
-     * last_file 0, which is why the count is tested too. */
-    for (size_t i = 0; err == OK && i < cut->files.count && i <= cut->last_file; i++)
-        err = add_to_preview(ret, cut, i, why);
+    for (size_t i = 0; err == OK && i < cut->files.count; i++)
+        err = add_to_preview(ret, cut->files.items[i], cut->kept_bytes[i], why);
     return err;
 }
 

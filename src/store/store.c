@@ -436,19 +436,12 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
 }
 
 /* ---- the write-ahead log ------------------------------------------------------------------------ */
-/* Checks that the database has all batches up to the last one that was synced, and sets *ret_last to the number of
- * its last batch. Later batches may be missing, as after a power cut: nothing relies on them, and the Raft log still
- * has their entries.
- *
- * The number of the last synced batch is in the promise file. If `promise` is NULL, this checks only that no batch
- * before the last one is missing. */
-static enum err check_batches(struct engine *engine, struct promise *promise, uint64_t *ret_last, struct why *why)
+/* Checks that last_batch is not before the last batch that was synced, whose number is in the promise file. Later
+ * batches may be missing, as after a power cut: nothing relies on them, and the Raft log still has their entries.
+ * `promise` is NULL if that file is missing. */
+static enum err check_last_batch(uint64_t last_batch, struct promise *promise, struct why *why)
 {
-    enum err err = engine->ops->read_last_batch(engine, ret_last, why);
-    if (err != OK || promise == NULL)
-        return err;
-
-    uint64_t last_batch = *ret_last, synced_batch = promise_get_synced_batch(promise);
+    uint64_t synced_batch = promise == NULL ? 0 : promise_get_synced_batch(promise);
     if (last_batch < synced_batch)
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL_TEXT "it ends at batch %" PRIu64 ", but %" PRIu64
@@ -457,46 +450,65 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     return OK;
 }
 
-/* Does the work of prepare_wal. It opens the database (read-only) and store->promise; the caller closes both.
- *
- * Say the log has the batches 1-7 and 9. If only 1-7 were synced, the check passes, and rocks_accept_wal cuts the log
- * after 7. If 8 was synced too, the check fails, and no file changes. */
+/* Checks that the open database has all batches up to the last one that was synced. */
+static enum err check_batches(struct store *store, struct why *why)
+{
+    uint64_t last_batch;
+    enum err err = store->engine->ops->read_last_batch(store->engine, &last_batch, why);
+    return err == OK ? check_last_batch(last_batch, store->promise, why) : err;
+}
+
+/* Checks that the tables, and the log that the cut keeps, have all batches that were synced. Say the log has the
+ * batches 1-7 and 9. If only 1-7 were synced, it may be cut after 7. If 8 was synced too, the check fails. */
+static enum err check_cut(const struct rocks_wal_cut *cut, struct promise *promise, struct why *why)
+{
+    if (promise == NULL && cut->removes_bytes) /* nothing tells whether these bytes were synced */
+        return why_set(why, ERR_LOG_TOO_SHORT,
+                       STORE_LOST_WAL_TEXT "it has a hole, and the promise file is missing; " STORE_RESYNC_TEXT);
+
+    uint64_t last_batch;
+    enum err err = rocks_common_last_batch(cut->last_batches, &last_batch, why);
+    return err == OK ? check_last_batch(last_batch, promise, why) : err;
+}
+
+/* The work of prepare_wal. Opens the tables of the database and store->promise; the caller closes both. */
 static enum err check_and_cut_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
                                   struct why *why)
 {
     struct engine *engine = store->engine;
     struct store_options read_only_options = *options;
     read_only_options.read_only = true;
+    rocks_of(engine)->ignores_wal = true;
     bool has_promise_file = engine->ops->has_promise(engine);
 
     /* Without a promise file, a failure of this open is not reported (see below), so it must not set `why`. */
     enum err err = engine->ops->open(engine, &read_only_options, /* create */ false, has_promise_file ? why : NULL);
-
-    /* The open sets has_gap if it finds a gap, even if it then fails. The batches after a gap may be dropped only if
-     * none of them was synced, and only the promise file can tell. */
-    if (!has_promise_file && rocks_of(engine)->has_gap)
-        return why_set(why, ERR_LOG_TOO_SHORT,
-                       STORE_LOST_WAL_TEXT "it has a gap, and the promise file is missing; " STORE_RESYNC_TEXT);
 
     /* The promise file is created after the database. So if the open fails and that file is missing, a crash may just
      * have interrupted the creation. Return OK then, and leave the decision to the open for writing that follows. */
     if (err != OK)
         return has_promise_file ? err : OK;
 
-    /* promise_open uses the identity to check that the file belongs to this database. The identity can be unreadable
-     * here, if it was in a lost part of the write-ahead log. Pass NULL then, so that check_batches can report that
-     * loss. */
+    /* promise_open uses the identity to check that the file belongs to this database. The identity is in no table
+     * before the first flush. The open for writing makes that check then. */
     const struct store_identity *identity = read_identity(store, /* why */ NULL) == OK ? &store->identity : NULL;
     if (has_promise_file)
         err = promise_open(engine, identity, &store->promise, why);
 
-    uint64_t last_batch;
+    struct rocks_wal_cut cut = {0};
     if (err == OK)
-        err = check_batches(engine, store->promise, &last_batch, why);
-    return err == OK ? rocks_accept_wal(engine, last_batch, ret_is_intact, why) : err;
+        err = rocks_plan_cut(rocks_of(engine), &cut, why);
+    if (err == OK)
+        err = check_cut(&cut, store->promise, why);
+    if (err == OK && cut.removes_bytes)
+        err = rocks_make_cut(&cut, why);
+
+    *ret_is_intact = cut.files.count > 0 && !cut.removes_bytes; /* RocksDB always keeps at least one file */
+    rocks_wal_cut_done(&cut);
+    return err;
 }
 
-/* Checks that the write-ahead log has lost no synced batch, and cuts it off at a gap that a power cut has left among
+/* Checks that the write-ahead log has lost no synced batch, and cuts it off at a hole that a power cut has left among
  * the unsynced batches. Does nothing if there is no database yet.
  *
  * Call it before the database is opened for writing. Such an open moves the rows of the log to tables and deletes the
@@ -737,7 +749,7 @@ static enum err open_all(struct store *store, const struct store_options *given,
     /* Check that the database still has every batch that was synced. A read-only open skips this, so that a restore can
      * read what is left. */
     if (err == OK && !options->read_only)
-        err = check_batches(store->engine, store->promise, /* ret_last, unused */ &(uint64_t){0}, why);
+        err = check_batches(store, why);
 
     if (err == OK)
         err = load_applied(store, why);

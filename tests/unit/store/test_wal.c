@@ -214,7 +214,7 @@ START_TEST(a_lost_older_file_is_noticed)
     close_and_read_wal(&f, &wal);
 
     assert_ok(file_remove_tree(wal.paths[0], NULL));
-    expect_refusal(&f, &wal, "has a gap");
+    expect_refusal(&f, &wal, "the delete log at");
     ck_assert_uint_eq(count_whole_deletes(&f), 2);
     wal_done(&wal);
     fixture_done(&f);
@@ -233,8 +233,23 @@ START_TEST(a_lost_first_file_is_noticed)
     close_and_read_wal(&f, &wal);
 
     assert_ok(file_remove_tree(wal.paths[0], NULL));
-    expect_refusal(&f, &wal, "'delete_log' has a gap");
+    expect_refusal(&f, &wal, "the delete log at 0");
     wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(a_gap_in_the_tables_is_noticed)
+{
+    struct fixture f;
+    open_with_messages(&f, ON_ROCKS);
+    rocks_of(f.store->engine)->last_batch++;
+    apply_delete(&f, 1, true);
+    assert_ok(store_flush(f.store, &f.why));
+    fixture_close(&f);
+
+    assert_err(fixture_try(&f), ERR_LOG_TOO_SHORT);
+    ck_assert_msg(strstr(f.why.text, "has a gap") != NULL, "%s", f.why.text);
     fixture_done(&f);
 }
 END_TEST
@@ -336,11 +351,10 @@ START_TEST(a_power_cut_may_keep_the_newer_of_two_files)
 }
 END_TEST
 
-/* The gap is after the oldest of three files. The newest has lost the last byte of a batch's number, so that this batch
- * seems to be from before the gap. */
-START_TEST(a_torn_record_does_not_move_the_cut)
+/* The record still has the right number. RocksDB would drop it, but only in the open that removes the log. */
+START_TEST(a_damaged_record_is_a_hole)
 {
-    enum { SYNCED = 2, KEPT = 4, IN_OLDEST = 7, IN_MIDDLE = 9 };
+    enum { DAMAGED = 3, SYNCED = 5, INTO_ROWS = 30 };
     struct fixture f;
     struct wal wal;
     size_t ends[DELETES + 1];
@@ -348,15 +362,13 @@ START_TEST(a_torn_record_does_not_move_the_cut)
     apply_all_deletes(&f, SYNCED, ends);
     close_and_read_wal(&f, &wal);
 
-    split_file(&wal, ends[IN_OLDEST]);
-    split_file(&wal, ends[IN_MIDDLE] - ends[IN_OLDEST]);
-    assert_ok(file_write_atomic(wal.paths[0], bytes_of(wal.contents[0].data, ends[KEPT]), 0600, NULL));
-    struct buf *newest = &wal.contents[2];
-    newest->data[ends[IN_MIDDLE + 1] - ends[IN_MIDDLE] - 2] = 1;
-    assert_ok(file_write_atomic(wal.paths[2], buf_bytes(newest), 0600, NULL));
+    uint8_t *byte = &wal.contents[0].data[ends[DAMAGED - 1] + INTO_ROWS];
+    *byte ^= 1;
+    assert_ok(file_write_atomic(wal.paths[0], buf_bytes(&wal.contents[0]), 0600, NULL));
+    *byte ^= 1;
 
-    assert_ok(fixture_try(&f));
-    ck_assert_uint_eq(count_whole_deletes(&f), KEPT);
+    expect_refusal(&f, &wal, "was synced");
+    ck_assert_uint_eq(count_whole_deletes(&f), DELETES);
     wal_done(&wal);
     fixture_done(&f);
 }
@@ -412,6 +424,88 @@ START_TEST(a_power_cut_may_leave_any_unsynced_page)
     assert_ok(fixture_try(&f));
     ck_assert_uint_ge(count_whole_deletes(&f), synced);
     wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* Appends the contents of the first file in db/ whose name has `part`. */
+static void read_db_file(const struct fixture *f, const char *part, struct buf *ret)
+{
+    struct file_names names;
+    char *dir = store_path_in(f->dir, "db");
+    assert_ok(file_list(dir, &names, NULL));
+    for (size_t i = 0; i < names.count && ret->len == 0; i++) {
+        char *path = store_path_in(dir, names.items[i]);
+        if (strstr(names.items[i], part) != NULL)
+            assert_ok(file_read(path, 1 << 20, ret, NULL));
+        free(path);
+    }
+    ck_assert_uint_gt(ret->len, 0);
+    file_names_done(&names);
+    free(dir);
+}
+
+enum stale_place { AFTER_ZEROS, AFTER_LAST_BATCH, AT_START_OF_FILE, STALE_PLACES };
+
+/* Some file systems show such a block in place of an unsynced one. A MANIFEST and an older log both have intact
+ * records. The old log would bring the deleted messages back. */
+START_TEST(a_block_of_a_removed_file_is_ignored)
+{
+    enum { BLOCK_BYTES = 32768, FLUSHED = 2 };
+    enum stale_place place = _i % STALE_PLACES;
+    uint64_t kept = place == AT_START_OF_FILE ? FLUSHED : FLUSHED + 1;
+    struct fixture f;
+    struct wal wal;
+    struct buf stale = BUF_INIT;
+    fixture_open(&f, ON_ROCKS);
+    put_messages(&f, SLOT, ROOM, 1, DELETES);
+    apply_delete(&f, 1, true);
+    read_db_file(&f, _i < STALE_PLACES ? ".log" : "MANIFEST", &stale);
+    apply_delete(&f, FLUSHED, true);
+    assert_ok(store_flush(f.store, &f.why));
+    if (kept > FLUSHED)
+        apply_delete(&f, kept, true);
+    close_and_read_wal(&f, &wal);
+
+    struct buf *newest = &wal.contents[wal.count - 1];
+    while (place == AFTER_ZEROS && newest->len < BLOCK_BYTES)
+        buf_put_u8(newest, 0);
+    buf_append_bytes(newest, buf_bytes(&stale));
+    assert_ok(file_write_atomic(wal.paths[wal.count - 1], buf_bytes(newest), 0600, NULL));
+
+    /* First as in a restore, and then as at a start. */
+    for (int attempt = 0; attempt < 2; attempt++) {
+        f.options.read_only = attempt == 0;
+        assert_ok(fixture_try(&f));
+        ck_assert_uint_eq(count_whole_deletes(&f), kept);
+        ck_assert(f.options.read_only || store_has_damaged_wal(f.store));
+        fixture_close(&f);
+    }
+    buf_done(&stale);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
+/* A crash can come between a flush and the removal of the files that it has made needless. */
+START_TEST(a_file_whose_rows_are_in_tables_is_no_hole)
+{
+    struct fixture f;
+    struct wal old;
+    open_with_messages(&f, ON_ROCKS);
+    apply_delete(&f, 1, true);
+    close_and_read_wal(&f, &old);
+    assert_ok(fixture_try(&f));
+    apply_delete(&f, 2, true);
+    assert_ok(store_flush(f.store, &f.why));
+    apply_delete(&f, 3, false);
+    fixture_close(&f);
+
+    assert_ok(file_write_atomic(old.paths[0], buf_bytes(&old.contents[0]), 0600, NULL));
+    assert_ok(fixture_try(&f));
+    ck_assert(!store_has_damaged_wal(f.store));
+    ck_assert_uint_eq(count_whole_deletes(&f), 3);
+    wal_done(&old);
     fixture_done(&f);
 }
 END_TEST
@@ -477,7 +571,7 @@ START_TEST(a_gap_that_a_table_has_passed_is_not_cut)
     struct bytes third_delete = bytes_of(newest->data + second_delete_bytes, newest->len - second_delete_bytes);
     assert_ok(file_remove_tree(wal.paths[0], NULL));
     assert_ok(file_write_atomic(wal.paths[1], third_delete, 0600, NULL));
-    expect_refusal(&f, &wal, "has a gap");
+    expect_refusal(&f, &wal, "the delete log at");
     ck_assert_uint_eq(count_whole_deletes(&f), 3);
     wal_done(&wal);
     fixture_done(&f);
@@ -672,9 +766,10 @@ Suite *suite_wal(void)
 {
     Suite *suite =
         UNIT_SUITE("wal", 60, only_the_delete_log_is_in_its_column_family, a_lost_synced_batch_is_noticed,
-                   a_torn_record_does_not_move_the_cut, a_gap_is_not_cut_without_the_promise_file,
+                   a_damaged_record_is_a_hole, a_gap_is_not_cut_without_the_promise_file,
                    a_gap_before_a_synced_batch_is_not_cut, a_missing_log_without_synced_batches_is_reported,
                    a_start_without_space_writes_no_table, nothing_is_written_after_a_failed_write,
+                   a_gap_in_the_tables_is_noticed, a_file_whose_rows_are_in_tables_is_no_hole,
                    a_lost_first_file_is_noticed, markers_do_not_accumulate_in_tables, a_dropped_delete_log_is_noticed);
     TCase *loops = tcase_create("wal, loops");
     tcase_set_timeout(loops, 60);
@@ -683,6 +778,7 @@ Suite *suite_wal(void)
     tcase_add_loop_test(loops, the_unsynced_end_may_be_lost, 0, ROCKS_COLUMN_FAMILIES);
     tcase_add_loop_test(loops, a_power_cut_may_keep_the_newer_of_two_files, 0, 2);
     tcase_add_loop_test(loops, a_power_cut_may_leave_any_unsynced_page, 0, 20);
+    tcase_add_loop_test(loops, a_block_of_a_removed_file_is_ignored, 0, 2 * STALE_PLACES);
     tcase_add_loop_test(loops, a_gap_that_a_table_has_passed_is_not_cut, 0, ROCKS_COLUMN_FAMILIES);
     tcase_add_loop_test(loops, random_damage_splits_no_delete_and_loses_no_synced_one, 0, (int)unit_rounds(200));
     suite_add_tcase(suite, loops);
