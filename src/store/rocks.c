@@ -956,7 +956,7 @@ static enum err open_read_only(struct rocks *rocks, struct why *why)
     /* Damaged tables cannot tell where the log must continue. A restore then reads all of it. */
     struct rocks_wal_cut cut;
     err = rocks_plan_cut(rocks, &cut, why);
-    if (err == OK && cut.removes_bytes)
+    if (err == OK && cut.has_hole)
         err = open_as_if_cut(rocks, &cut, why);
     else if (err == OK || err == ERR_LOG_TOO_SHORT)
         err = open_with_wal_in(rocks, rocks->db_dir, why);

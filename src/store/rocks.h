@@ -26,7 +26,8 @@ struct rocks_space {
 struct rocks_wal_cut {
     struct file_names files;                      /* the paths of all files of the log, oldest first */
     uint64_t *kept_bytes;                         /* owned; the size of each file after the cut */
-    bool removes_bytes;                           /* false: the log has no hole */
+    bool removes_bytes;                           /* the log has a hole, or an unfinished record */
+    bool has_hole;                                /* RocksDB must not read the log without the cut */
     uint64_t last_batches[ROCKS_COLUMN_FAMILIES]; /* of each column family, from its tables and the log that is kept */
 };
 

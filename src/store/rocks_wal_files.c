@@ -8,7 +8,9 @@
  * After a power cut, the unsynced part of the log can have *holes*: a file or its end is missing, or a page has zeros,
  * or even a block of a removed file. RocksDB reads past many of these, which gives a state that never existed. So it
  * must see the log only up to the first hole. That is the first place without an intact record that continues the
- * tables and the records before it. */
+ * tables and the records before it.
+ *
+ * A file that ends within a record has no hole: a kill or a full disk leaves that too, and RocksDB drops the record. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -158,6 +160,7 @@ struct wal_reader {
     int fd;
     uint64_t offset;   /* of the next fragment */
     struct buf record; /* the last one that was read */
+    bool is_at_end;    /* a read has met the end of the file */
 };
 
 /* Returns the checksum in the header of a fragment: a CRC32C, which RocksDB rotates and offsets. */
@@ -184,6 +187,7 @@ static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret
     if (err != OK)
         return err;
 
+    reader->is_at_end = got < sizeof(raw);
     struct reader header = reader_of(bytes_of(raw, got));
     uint32_t checksum = reader_le32(&header);
     size_t len = reader_le16(&header);
@@ -197,7 +201,8 @@ static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret
     err = file_pread(reader->fd, contents, len, reader->offset + HEADER_BYTES, &got, why);
     if (err != OK)
         return err;
-    if (got < len || checksum != checksum_of(type, bytes_of(contents, len)))
+    reader->is_at_end = got < len;
+    if (reader->is_at_end || checksum != checksum_of(type, bytes_of(contents, len)))
         return ERR_NOT_FOUND;
 
     buf_append(&reader->record, contents, len);
@@ -258,7 +263,7 @@ static bool advance(struct wal_position *position, struct bytes record)
 
 /* Advances *position through the log file at `path`, and sets *ret_bytes to the offset at which that ends. */
 static enum err measure_kept_prefix(const char *path, struct wal_position *position, uint64_t *ret_bytes,
-                                    struct why *why)
+                                    bool *ret_has_hole, struct why *why)
 {
     struct wal_reader reader = {.record = BUF_INIT};
     enum err err = file_open(path, O_RDONLY, 0, &reader.fd, why);
@@ -268,6 +273,7 @@ static enum err measure_kept_prefix(const char *path, struct wal_position *posit
     *ret_bytes = 0;
     while ((err = read_record(&reader, why)) == OK && advance(position, buf_bytes(&reader.record)))
         *ret_bytes = reader.offset;
+    *ret_has_hole = !reader.is_at_end;
 
     buf_done(&reader.record);
     (void)close(reader.fd);
@@ -292,10 +298,12 @@ enum err rocks_plan_cut(struct rocks *rocks, struct rocks_wal_cut *ret, struct w
     for (size_t i = 0; err == OK && i < ret->files.count; i++) {
         const char *path = ret->files.items[i];
         uint64_t file_bytes = 0;
+        bool has_hole = false;
         err = file_size(path, &file_bytes, why);
         ret->kept_bytes[i] = file_bytes;
         if (err == OK && rocks_table_number(strrchr(path, '/')) >= first_needed)
-            err = measure_kept_prefix(path, &position, &ret->kept_bytes[i], why);
+            err = measure_kept_prefix(path, &position, &ret->kept_bytes[i], &has_hole, why);
+        ret->has_hole |= has_hole;
         ret->removes_bytes |= ret->kept_bytes[i] < file_bytes;
     }
     return err;

@@ -462,7 +462,7 @@ static enum err check_batches(struct store *store, struct why *why)
  * batches 1-7 and 9. If only 1-7 were synced, it may be cut after 7. If 8 was synced too, the check fails. */
 static enum err check_cut(const struct rocks_wal_cut *cut, struct promise *promise, struct why *why)
 {
-    if (promise == NULL && cut->removes_bytes) /* nothing tells whether these bytes were synced */
+    if (promise == NULL && cut->has_hole) /* nothing tells whether the bytes after it were synced */
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL_TEXT "it has a hole, and the promise file is missing; " STORE_RESYNC_TEXT);
 

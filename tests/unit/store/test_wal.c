@@ -553,6 +553,37 @@ START_TEST(a_gap_is_not_cut_without_the_promise_file)
 }
 END_TEST
 
+/* A kill or a full disk can interrupt a write: in a header, in a fragment, or between two fragments. */
+START_TEST(an_unfinished_last_record_is_no_hole)
+{
+    enum { BLOCK_BYTES = 32768 };
+    static const uint8_t value[3 * BLOCK_BYTES];
+    static const size_t written_bytes[] = {BLOCK_BYTES + 3, BLOCK_BYTES + 4096, 2 * BLOCK_BYTES};
+    struct fixture f;
+    struct wal wal;
+    open_with_messages(&f, ON_ROCKS);
+    apply_delete(&f, 1, true);
+    fixture_put_raw(&f, STORE_DEFAULT, TEXT("filler"), bytes_of(value, sizeof(value)));
+    close_and_read_wal(&f, &wal);
+
+    char *promise = store_path_in(f.dir, "promise");
+    ck_assert_int_eq(truncate(wal.paths[wal.count - 1], (off_t)written_bytes[_i]), 0);
+    assert_ok(file_remove_tree(promise, NULL));
+    f.options.accept_short_log = true;
+
+    /* First as in a restore, and then as at a start. */
+    for (int attempt = 0; attempt < 2; attempt++) {
+        f.options.read_only = attempt == 0;
+        assert_ok(fixture_try(&f));
+        ck_assert_uint_eq(count_whole_deletes(&f), 1);
+        fixture_close(&f);
+    }
+    free(promise);
+    wal_done(&wal);
+    fixture_done(&f);
+}
+END_TEST
+
 /* Both column families have a gap, but one has more batches before it, from a table. No cut can make them equal. */
 START_TEST(a_gap_that_a_table_has_passed_is_not_cut)
 {
@@ -779,6 +810,7 @@ Suite *suite_wal(void)
     tcase_add_loop_test(loops, a_power_cut_may_keep_the_newer_of_two_files, 0, 2);
     tcase_add_loop_test(loops, a_power_cut_may_leave_any_unsynced_page, 0, 20);
     tcase_add_loop_test(loops, a_block_of_a_removed_file_is_ignored, 0, 2 * STALE_PLACES);
+    tcase_add_loop_test(loops, an_unfinished_last_record_is_no_hole, 0, 3);
     tcase_add_loop_test(loops, a_gap_that_a_table_has_passed_is_not_cut, 0, ROCKS_COLUMN_FAMILIES);
     tcase_add_loop_test(loops, random_damage_splits_no_delete_and_loses_no_synced_one, 0, (int)unit_rounds(200));
     suite_add_tcase(suite, loops);
