@@ -1298,6 +1298,28 @@ START_TEST(an_install_may_take_hours_but_not_stall)
 }
 END_TEST
 
+START_TEST(an_install_ends_before_it_makes_a_purge_late)
+{
+    enum { INSTALL_MAX_MS = NODE_CATCHUP_STALL_MS + MINUTE_MS };
+    struct world_options options = short_log(/* seed */ 13);
+    options.node.catchup_chunk_rows = SMALL_CHUNK;
+    options.node.erase_deadline_ms = 4 * INSTALL_MAX_MS;
+    struct rig *rig = rig_of(&options);
+    (void)leave_behind(rig, SHORT_OUTAGE);
+    begin_stalled_install(rig, /* delivered */ 2);
+
+    /* The peer gets further after five minutes, so it never stalls for an hour. */
+    run(rig, 5 * MINUTE_MS);
+    lose_chunks_after(rig, 1);
+    run(rig, INSTALL_MAX_MS - 6 * MINUTE_MS);
+    ck_assert_uint_eq(failed_sessions(rig), 0);
+
+    run(rig, 2 * MINUTE_MS);
+    ck_assert_uint_eq(failed_sessions(rig), 1);
+    rig_free(rig);
+}
+END_TEST
+
 /* ---- clients during an install ---------------------------------------------------------------- */
 
 START_TEST(writes_continue_during_an_install)
@@ -1886,10 +1908,10 @@ Suite *suite_catchup(void)
         a_chunk_of_an_ended_install_is_refused, a_chunk_with_a_flipped_bit_is_refused,
         a_repeated_end_of_an_install_leaves_no_work, the_log_is_kept_until_a_replica_has_caught_up,
         the_log_is_not_kept_for_a_replica_that_gets_no_closer, a_low_disk_ends_an_install_that_keeps_a_large_log,
-        an_install_may_take_hours_but_not_stall, writes_continue_during_an_install,
-        a_replica_serves_no_reads_during_an_install, a_replica_forwards_writes_during_an_install,
-        the_leader_estimates_how_long_an_install_still_takes, equal_replicas_are_reported_as_checked,
-        a_replica_that_differs_from_the_majority_is_repaired,
+        an_install_may_take_hours_but_not_stall, an_install_ends_before_it_makes_a_purge_late,
+        writes_continue_during_an_install, a_replica_serves_no_reads_during_an_install,
+        a_replica_forwards_writes_during_an_install, the_leader_estimates_how_long_an_install_still_takes,
+        equal_replicas_are_reported_as_checked, a_replica_that_differs_from_the_majority_is_repaired,
         the_alarm_of_a_replica_that_differs_can_be_cleared_after_its_repair, a_leader_that_differs_hands_over,
         a_quarantined_leader_sends_no_rows, a_quarantine_outlasts_a_delta,
         every_node_knows_at_once_who_has_applied_a_delete, a_replica_that_is_down_is_reported_as_unchecked,
