@@ -301,7 +301,9 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
         break;
     case 8:
         record_delete_record_encode(
-            value, key, &(struct row_delete_record){7, 9, {2, text}, ranges, 3, 40, 2, {text, text, text, 5, 1}, {0}});
+            value, key,
+            &(struct row_delete_record){
+                7, 9, {2, text}, ranges, 3, 40, 2, .origin = {text, text, text, 5, .replaced_version = 1}});
         break;
     case 9:
         record_dedup_encode(value, key, &(struct row_dedup){5, 6, 7, 1});
