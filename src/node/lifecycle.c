@@ -247,6 +247,8 @@ void node_free(struct node *node)
     if (node == NULL)
         return;
 
+    /* Ending a call can submit a background task, but the workers have stopped. */
+    background_stop(node);
     node_end_calls(node);
 
     /* Drop the unfinished work first, because its callbacks use state that is freed below. */

@@ -12,6 +12,7 @@
 struct background {
     struct list waiting[NODE_BACKGROUND_READ + 1];                 /* queued tasks, by worker; see queue_of */
     struct node_background_task *running[NODE_BACKGROUND_WORKERS]; /* NULL: none */
+    bool is_stopped;                                               /* no task starts any more */
     uint64_t tick;                                                 /* number of calls of background_tick_reads */
     struct read_progress {
         atomic_uint reads;           /* incremented by the thread when a read of the store begins and when it ends */
@@ -117,7 +118,7 @@ static struct list *queue_of(struct node *node, enum node_background_worker work
 static void start_next_task(struct node *node, enum node_background_worker worker)
 {
     struct list *item = list_first(queue_of(node, worker));
-    if (node->background->running[worker] != NULL || item == NULL)
+    if (node->background->is_stopped || node->background->running[worker] != NULL || item == NULL)
         return;
 
     list_remove(item);
@@ -169,6 +170,11 @@ bool background_cancel(struct node_background_task *task)
     bool is_waiting = !list_is_empty(&task->link);
     list_remove(&task->link);
     return is_waiting;
+}
+
+void background_stop(struct node *node)
+{
+    node->background->is_stopped = true;
 }
 
 void background_free(struct node *node)

@@ -21,6 +21,7 @@ struct node_background_task {
 };
 
 void background_new(struct node *node);
+void background_stop(struct node *node); /* from now on, tasks stay queued */
 void background_free(struct node *node); /* calls `forget` for each queued task */
 uint32_t background_read_workers(const struct node *node);
 /* Queues the task for its worker, and starts it if the worker is free. The task must stay allocated until task->done is

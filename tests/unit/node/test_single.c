@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A cluster of one node on a simulated disk: writes, reads, deletes and restarts. */
 #include "helpers.h"
+#include "node/disk/background.h"
 #include "node/disk/disk.h"
 #include "node/members/placement.h"
 #include "node/members/state.h"
@@ -424,6 +425,52 @@ START_TEST(a_lost_marker_of_a_removal_is_an_error)
 }
 END_TEST
 
+struct late_work {
+    struct node *node;
+    struct node_background_task task;
+    bool is_forgotten;
+};
+
+static void must_not_run(struct node_background_task *task)
+{
+    (void)task;
+    ck_abort_msg("a task of a freed node has run");
+}
+
+static void note_forgotten(struct node_background_task *task)
+{
+    CONTAINER_OF(task, struct late_work, task)->is_forgotten = true;
+}
+
+static void submit_late_work(struct node_call *call, void *arg)
+{
+    struct late_work *work = arg;
+    node_call_free_result(call);
+    work->task = (struct node_background_task){
+        .worker = NODE_BACKGROUND_READ, .run = must_not_run, .done = must_not_run, .forget = note_forgotten};
+    background_submit(work->node, &work->task);
+}
+
+/* Its workers have stopped by then, and the task would outlive the node. */
+START_TEST(a_node_that_is_freed_starts_no_background_task)
+{
+    enum { CALL_MS = 1000 };
+    struct world *world = test_world(1, NULL);
+    struct late_work work = {.node = world_node(world, 1)};
+    struct node_call call = {.kind = NODE_CALL_READ,
+                             .deadline_ms = machine_now_ms(&world->machines[1]) + CALL_MS,
+                             .on_done = submit_late_work,
+                             .arg = &work};
+    ck_assert_int_eq(node_call_start(work.node, &call, NULL), OK);
+
+    /* Freeing the node ends the call, whose callback submits the task. */
+    world_crash(world, 1, MEMDISK_KEEP_ALL);
+
+    ck_assert(work.is_forgotten);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_single(void)
 {
     return UNIT_SUITE(
@@ -433,5 +480,6 @@ Suite *suite_single(void)
         the_log_is_compacted, the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
         the_loop_does_not_wait_for_tables, periodic_work_has_its_rows_read_again, a_job_that_reads_the_log_is_not_short,
         a_node_is_not_ready_before_it_has_applied_its_log, a_table_that_no_leader_can_have_made_is_ignored,
-        a_node_does_not_start_with_such_a_table_on_its_disk, a_lost_marker_of_a_removal_is_an_error);
+        a_node_does_not_start_with_such_a_table_on_its_disk, a_lost_marker_of_a_removal_is_an_error,
+        a_node_that_is_freed_starts_no_background_task);
 }
