@@ -83,6 +83,7 @@ struct memdisk {
     bool writes_fail, reads_fail, promise_fails;
     struct buf doubtful; /* rows of a failed batch that the next open will find */
     uint64_t free_bytes, total_bytes, table_bytes;
+    bool can_preallocate;          /* false: as on a file system that cannot */
     uint64_t rewritten_with_bytes; /* free when tables were last rewritten; 0: never */
     struct leftover *leftovers;    /* owned, by seq */
     uint32_t leftovers_count, leftovers_capacity;

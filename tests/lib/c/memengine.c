@@ -725,8 +725,7 @@ static bool memory_has_space(struct engine *engine, uint64_t bytes)
 
 static uint64_t memory_preallocate(struct engine *engine, uint64_t bytes)
 {
-    (void)engine, (void)bytes;
-    return 0; /* as on a file system that cannot do it */
+    return disk_of(engine)->can_preallocate ? bytes : 0;
 }
 
 static void memory_close(struct engine *engine)

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The two limits of free disk space, and the ballast file. */
 #include "helpers.h"
+#include "memdisk_internal.h"
+#include "node/limits.h"
 
 Suite *suite_space(void);
 
@@ -546,6 +548,37 @@ START_TEST(a_full_follower_that_is_behind_answers_reads)
 }
 END_TEST
 
+START_TEST(a_follower_without_free_space_stores_what_a_new_leader_needs)
+{
+    enum { NODES = 3, NOTICE_MS = 2000, ELECTION_MS = 5000, LAST_BYTES = 1000 };
+    struct world *world = world_of(NODES, 4);
+    for (node_id id = 1; id <= NODES; id++)
+        world->machines[id].disk->can_preallocate = true;
+    world_run(world, NOTICE_MS);
+    node_id leader = world_elect(world, 0), behind = other_than(leader, leader);
+
+    /* One follower misses a message. Then only preallocated space is left on all disks. */
+    world_cut(world, /* all */ 0, behind, /* is_cut */ true);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    for (node_id id = 1; id <= NODES; id++) {
+        fill(world, id);
+        leave(world, id, LAST_BYTES);
+    }
+    world_run(world, NOTICE_MS);
+    leader = world_leader(world, 0);
+    node_id third = other_than(leader, behind);
+    ck_assert_uint_lt(last_of(world, behind), last_of(world, third));
+
+    /* The next leader serves reads only when that follower has the message too. */
+    world_crash(world, leader, MEMDISK_KEEP_ALL);
+    world_cut(world, /* all */ 0, behind, /* is_cut */ false);
+    world_run(world, ELECTION_MS + NODE_SPACE_WAIT_MS);
+
+    ck_assert_int_eq(read_err(world, third), OK);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_space(void)
 {
     return UNIT_SUITE("space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
@@ -556,5 +589,6 @@ Suite *suite_space(void)
                       a_leader_with_room_refuses_what_the_others_cannot_take, one_full_voter_of_two_is_enough_to_refuse,
                       a_full_follower_that_is_behind_takes_no_deletes, timers_leave_the_reserve_to_deletes,
                       a_node_without_a_free_byte_reads_and_recovers, an_election_waits_for_space,
-                      refused_entries_take_no_space, a_full_follower_that_is_behind_answers_reads);
+                      refused_entries_take_no_space, a_full_follower_that_is_behind_answers_reads,
+                      a_follower_without_free_space_stores_what_a_new_leader_needs);
 }
