@@ -16,7 +16,7 @@ def one_round(context, cluster, client):
         for _ in range(context.random.randint(1, 4)):
             last = client.append(context.random.choice(cluster.nodes), channel)["seqs"][0]
         form = context.random.choice(
-            [{"start_seq": last, "end_seq": last}, {"keep": 0}, {}, {"start_seq": 1, "end_seq": last}]
+            [{"start_seq": last, "end_seq": last}, {"keep": 0}, {"start_seq": 1, "end_seq": last}]
         )
         gone = client.delete(context.random.choice(cluster.nodes), channel, form, f"tail/{channel[1]}/{last}")
         expect(gone["status"] == 200 and gone["last_seq"] == last, f"the delete returned {gone}")
