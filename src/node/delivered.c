@@ -8,6 +8,7 @@
 #include "node/disk/reads.h"
 #include "node/disk/space.h"
 #include "node/health/fail.h"
+#include "node/health/health.h"
 #include "node/internal.h"
 #include "node/notifications/notifications.h"
 #include "node/state/node_state.h"
@@ -234,6 +235,8 @@ bool node_disk_done(struct node *node, struct node_disk_batch *batch)
             process_apply_part(node, batch);
             break;
         case NODE_DISK_WRITE:
+            if (batch->sync_bytes > 0)
+                health_note_sync(node, batch->sync_us, batch->sync_bytes);
             process_write_part(node, batch);
             break;
         case NODE_DISK_UPKEEP:

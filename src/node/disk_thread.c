@@ -347,16 +347,26 @@ static void trigger_write_failpoints(const struct node_disk_batch *batch, bool i
         FAILPOINT("install.synced");
 }
 
-/* Writes and syncs the write batch. Then does the work on the files of the Raft log that the batch asks for.
- * has_installed: the batch has also written the last rows of an install, which must become durable now. */
-static enum err write_batch(struct node *node, struct disk_write *write, bool has_installed, struct why *why)
+/* Most batches sync only the Raft log. But entries that leave the log cannot be applied again, so their rows must be
+ * durable first (rule R12 in src/raft/README.md). The last rows of an install must become durable too. */
+static bool syncs_rows(const struct node_disk_batch *batch)
 {
-    /* Most batches sync only the Raft log. But entries that leave the log cannot be applied again, so their rows must
-     * be durable first (rule R12 in src/raft/README.md). */
-    bool removes_entries = write->compactions_count > 0;
-    bool syncs_rows = removes_entries || has_installed || store_batch_has_rows(write->batch);
-    enum err err = syncs_rows ? store_write(node->store, write->batch, /* sync */ true, why)
-                              : store_write_log(node->store, write->batch, why);
+    bool removes_entries = batch->write.compactions_count > 0;
+    return removes_entries || batch->installed_count > 0 || store_batch_has_rows(batch->write.batch);
+}
+
+static bool rewrites_log(const struct disk_write *write)
+{
+    return write->moved_slot_plus_1 != 0 || write->renews_log || write->continues_renewal;
+}
+
+/* Writes and syncs the write batch. Then does the work on the files of the Raft log that the batch asks for. */
+static enum err write_batch(struct node_disk_batch *batch, struct why *why)
+{
+    struct node *node = batch->node;
+    struct disk_write *write = &batch->write;
+    enum err err = syncs_rows(batch) ? store_write(node->store, write->batch, /* sync */ true, why)
+                                     : store_write_log(node->store, write->batch, why);
 
     /* A move copies one slot's entries to the end of the log, so that old log files can be deleted. The slot is stored
      * plus 1, so that 0 can mean none. */
@@ -382,10 +392,14 @@ static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
     if (err == OK)
         err = lower_promises(batch, why);
 
+    /* Only a plain append takes the same time on all nodes, so only that says something about the disk. */
+    bool is_plain = !syncs_rows(batch) && !rewrites_log(&batch->write) && list_is_empty(&batch->write_tasks);
+    batch->sync_bytes = is_plain ? store_batch_bytes(batch->write.batch) : 0;
+
     if (err == OK) {
         trigger_write_failpoints(batch, /* is_synced */ false);
         FAILPOINT("write.begin");
-        err = write_batch(node, &batch->write, /* has_installed */ batch->installed_count > 0, why);
+        err = write_batch(batch, why);
         FAILPOINT("write.synced");
         trigger_write_failpoints(batch, /* is_synced */ true);
     }
@@ -394,7 +408,9 @@ static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
     if (err != OK)
         return err;
 
-    stat_observe(&node->stats.fsync, node_now_us(node) - began_us);
+    uint64_t now_us = node_now_us(node);
+    stat_observe(&node->stats.fsync, now_us - began_us);
+    batch->sync_us = now_us - batch->write_began_us;
 
     /* The write batch is durable, so record each slot's new term, vote and last entry. The part UPKEEP syncs the
      * file. */
@@ -425,9 +441,7 @@ static enum err run_upkeep_part(struct node_disk_batch *batch, struct why *why)
 
 bool node_disk_is_short(const struct node_disk_batch *batch)
 {
-    bool rewrites_log =
-        batch->write.moved_slot_plus_1 != 0 || batch->write.renews_log || batch->write.continues_renewal;
-    if (batch->has_install || rewrites_log || batch->apply.reads_log)
+    if (batch->has_install || rewrites_log(&batch->write) || batch->apply.reads_log)
         return false;
     return batch->apply.bytes < SHORT_BATCH_BYTES && store_batch_bytes(batch->write.batch) < SHORT_BATCH_BYTES;
 }
@@ -462,5 +476,7 @@ bool node_disk_run(struct node_disk_batch *batch)
     }
 
     batch->part_to_run = disk_part_from(batch, part + 1);
+    if (batch->part_to_run == NODE_DISK_WRITE)
+        batch->write_began_us = node_now_us(batch->node);
     return batch->part_to_run < NODE_DISK_PARTS;
 }

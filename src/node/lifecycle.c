@@ -11,6 +11,7 @@
 #include "node/disk/reads.h"
 #include "node/disk/space.h"
 #include "node/health/alarm.h"
+#include "node/health/health.h"
 #include "node/internal.h"
 #include "node/notifications/notifications.h"
 #include "node/notifications/subscriptions.h"
@@ -192,6 +193,7 @@ static struct node *alloc_node(const struct node_options *options, const struct 
     driver_new(node, boot);
 
     alarm_new(node);
+    health_new(node);
     notifications_new(node);
     subscriptions_new(node);
     background_new(node);
@@ -274,6 +276,7 @@ void node_free(struct node *node)
     calls_free(node);
     subscriptions_free(node);
     notifications_free(node);
+    health_free(node);
     alarm_free(node);
     driver_free(node);
 

@@ -18,23 +18,17 @@ enum {
     NODE_BATCH_SOFT_BYTES = 8 << 20, /* once the next disk batch writes this much, output of the cores must wait */
     NODE_LAZY_SYNC_MS = 1000,        /* a write that nothing waits for is synced after this time */
     NODE_DISK_SLOW_MS = 1500,        /* if a batch takes longer, the node gives up all leaderships */
-    NODE_DISK_CALM_MS = 10000,       /* after a slow batch, the node is the last choice as leader for this long */
+    NODE_DISK_CALM_MS = 10000,       /* the alarm slow_disk ends when no work has been late for this long */
     /* A follower with a full disk refuses new entries (space.c). If the slot then commits nothing for this long, the
      * majority evidently needs this follower, which then accepts entries again. */
     NODE_SPACE_WAIT_MS = 2000,
     NODE_SPACE_NEEDED_MS = 5000, /* how long that follower then accepts entries */
 
     /* prefetching rows, and detecting slow reads */
-    NODE_READS_SLOW_MS = 1000,  /* new entries are prefetched for this long after a lookup has missed the cache */
-    NODE_PREFETCHES_MAX = 4096, /* with this many prefetches running, new entries are not prefetched */
-    NODE_READ_HUNG_MS = 10000,  /* if one read takes longer, the node gives up all leaderships */
-    NODE_READ_LATE_MS = 2000,   /* if work waits longer for the read threads, the alarm slow_disk is raised */
-    NODE_READ_CALM_MS = 30000,  /* that alarm ends when no work has been late for this long */
-    /* Races, by which a leader notices that its own disk is slow (watch_race in disk.c) */
-    NODE_RACE_QUICK_MS = 500,  /* time that a follower is allowed for the entry, to count as quick */
-    NODE_RACE_QUICK_TICKS = 3, /* ticks added to that allowance: only a heartbeat reply shows the follower's progress */
-    NODE_RACE_FACTOR = 3,    /* the leader loses if a follower was quick, and it takes this many times the allowance */
-    NODE_RACES_LOST_MAX = 3, /* after this many lost races, the node avoids leading until the alarm slow_disk ends */
+    NODE_READS_SLOW_MS = 1000,   /* new entries are prefetched for this long after a lookup has missed the cache */
+    NODE_PREFETCHES_MAX = 4096,  /* with this many prefetches running, new entries are not prefetched */
+    NODE_READ_HUNG_MS = 10000,   /* if one read takes longer, the node gives up all leaderships */
+    NODE_READ_LATE_MS = 2000,    /* if work waits longer for the read threads, the alarm slow_disk is raised */
     NODE_PREFETCH_ENTRIES = 256, /* parked entries of a slot whose rows are read at the same time */
     NODE_PREFETCH_SHARES = 32,   /* the prefetch of one command is split among at most this many read threads */
     NODE_CHUNK_SHARES = 8,       /* the prefetch for one chunk of a delta is split among at most this many threads */

@@ -142,6 +142,7 @@ struct node_metrics {
     uint64_t catchups[NODE_CATCHUP_MODES][NODE_CATCHUP_REASONS];
     uint64_t peer_certificate_expiry_s; /* Unix time; 0: no TLS */
     struct node_overdue overdue[NODE_WORKS];
+    struct node_verdict verdict;
 };
 
 void node_get_metrics(struct node *node, struct node_metrics *ret);

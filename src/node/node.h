@@ -415,6 +415,29 @@ struct node_peer {
 
 enum { NODE_IDENTITY_SIZE = 17, NODE_REMOVED_MAX = 1024 };
 
+/* Why a node is degraded (health/verdict.c). */
+enum node_cause {
+    NODE_WELL,
+    NODE_FAR, /* its pings are slow, but have never been faster, and it has a zone. That is no fault */
+    NODE_SLOW_SYNCS,
+    NODE_SLOW_READS,
+    NODE_SLOW_PINGS, /* its network or its processor is slow, or it freezes repeatedly */
+    NODE_HUNG_DISK,
+    NODE_SLOW_LINK,
+    NODE_CUT_LINK,
+    NODE_CAUSES
+};
+const char *node_cause_slug(enum node_cause cause); /* static text */
+
+struct node_verdict {
+    enum node_cause cause;
+    uint32_t own_ms, others_ms; /* the delay that is the cause, and the one with which it was compared */
+    node_id peer, third;        /* for a link: its other end, and a node that reaches both ends well */
+};
+
+/* Returns whether clients should ask other nodes: this one is slow, and the others can do without it. Takes no lock. */
+bool node_is_avoided(const struct node *node);
+
 /* The replicas of this node are up to date if it is not joining, and no slot is behind. */
 struct node_readiness {
     bool is_joining; /* the node is not a member yet, or the job that adds it has not ended */
@@ -441,6 +464,7 @@ struct node_cluster {
     bool is_stalled;     /* the loop has not run, or a disk batch has not ended, for several seconds */
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
     struct node_readiness readiness;
+    char avoided[NODE_NOTICE_MAX_BYTES]; /* the reason for node_is_avoided; "": it is not */
     bool draining;
     /* Why the cluster does not accept this node, which then refuses all requests: ERR_REMOVED,
      * ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY or ERR_REPLACED. ERR_STARTING: not known yet. OK: it accepts the node */

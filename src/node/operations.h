@@ -155,6 +155,7 @@ uint64_t node_last_backup_ms(const struct node *node, enum node_backup_kind kind
     X(CORRUPT, "corrupt", true)                                                                                        \
     X(DIVERGED, "diverged", true)                                                                                      \
     X(SLOW_DISK, "slow_disk", false)                                                                                   \
+    X(DEGRADED, "degraded", false)                                                                                     \
     X(CLOCK_WRONG, "clock_wrong", false)                                                                               \
     X(CLOCK_UNCONFIRMED, "clock_unconfirmed", false)                                                                   \
     X(CLOCK_JUMPED, "clock_jumped", false)                                                                             \

@@ -50,6 +50,11 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
                  cluster->slots_replaying, cluster->slots_total);
     }
 
+    if (cluster->avoided[0] != '\0') {
+        ret[NODE_READY_DEGRADED].err = ERR_UNREADY;
+        snprintf(ret[NODE_READY_DEGRADED].text, sizeof(ret->text), "%s", cluster->avoided);
+    }
+
     /* Does this node know a leader for every slot, and are its own replicas up to date? */
     if (cluster->readiness.slots_unled > 0) {
         ret[NODE_READY_LEADERS].err = ERR_NO_LEADER;

@@ -9,6 +9,8 @@
 #include "base/alloc.h"
 #include "node/disk/disk.h"
 #include "node/disk/space.h"
+#include "node/health/health.h"
+#include "node/health/verdict.h"
 #include "node/internal.h"
 #include "node/limits.h"
 #include "node/members/balance.h"
@@ -242,6 +244,7 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
     }
 
     calls_get_open(node, ret);
+    ret->verdict = health_verdict(node);
     ret->tail_bytes = node->tail_bytes;
     ret->log_max_bytes = node->options.log_max_bytes;
 
@@ -278,6 +281,7 @@ static void publish_groups(struct node *node)
 void stats_publish(struct node *node)
 {
     struct node_readiness readiness = members_readiness(node);
+    health_note_ready(node, !readiness.is_joining && readiness.slots_behind == 0 && readiness.slots_unled == 0);
     publish_groups(node);
 
     mutex_lock(&node->view_lock);
@@ -673,6 +677,9 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
     ret->is_stalled = now_ms > node->driver->views->progress_ms + STALLED_MS + node->options.tick_ms;
     ret->readiness = node->driver->views->readiness;
+    const struct node_verdict *verdict = &node->driver->views->gauges.verdict;
+    if (node_is_avoided(node) && verdict->cause != NODE_WELL)
+        verdict_describe(verdict, ret->avoided, sizeof(ret->avoided));
 
     ret->self = node->options.id;
     ret->revision = node->published_revision;

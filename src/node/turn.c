@@ -8,6 +8,7 @@
 #include "node/disk/disk.h"
 #include "node/disk/reads.h"
 #include "node/health/fail.h"
+#include "node/health/health.h"
 #include "node/internal.h"
 #include "node/limits.h"
 #include "node/notifications/subscriptions.h"
@@ -32,6 +33,8 @@ static void tick_groups(struct node *node, unsigned ticks)
 static void run_work_of_each_second(struct node *node)
 {
     node->driver->last_each_second_ms = node->now_ms;
+    if (health_each_second(node))
+        disk_report(node);
     disk_want_upkeep(node);
     upkeep_each_second(node);
     delete_jobs_each_second(node);

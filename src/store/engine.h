@@ -31,6 +31,7 @@ struct engine {
     atomic_uint_fast64_t synced_batch;
     /* The range tombstones in the tables, as of the last flush or purge. */
     atomic_uint_fast64_t table_tombstones;
+    atomic_uint_fast64_t file_reads, file_reads_us; /* see store_take_file_reads */
 };
 
 struct engine_ops {

@@ -19,6 +19,7 @@
 #include "base/alloc.h"
 #include "store/internal.h"
 #include "store/rocks.h"
+#include "sys/clock.h"
 #include "sys/failpoint.h"
 #include "sys/file.h"
 #include "sys/process.h"
@@ -61,23 +62,27 @@ static void disable_perf_counters_once(void)
 struct sample {
     rocksdb_perfcontext_t *counters; /* NULL: this read is not counted */
     bool is_sampled, is_timed;
+    uint64_t began_us; /* of a lookup for store_take_file_reads; 0: this read is none */
 };
 
 /* Starts counting the blocks that the next read takes from the cache and from files. Call end_counting_blocks after the
- * read. Counting is slow, so it is done only in two cases:
- * - is_sampled: one lookup in SAMPLE_EVERY serves to estimate the hit rate of the cache.
+ * read. Counting is slow, so it is done only in these cases:
+ * - is_sampled: one lookup in SAMPLE_EVERY serves to estimate the hit rate of the cache, and the speed of the disk.
  * - is_timed: reads have been slow, and rocks_wait.c wants to know whether files are the cause.
+ * - A lookup may wait for a disk that has been slow. Such a disk manages too few lookups for a sample.
  * is_lookup is true for a get or a seek, and false for a step to an adjacent row. */
-static struct sample begin_counting_blocks(bool is_lookup)
+static struct sample begin_counting_blocks(const struct rocks *rocks, bool is_lookup)
 {
     static _Thread_local unsigned lookups;
     struct sample sample = {.is_timed = rocks_begin_timed_read()};
     if (is_lookup) {
         sample.is_sampled = lookups % SAMPLE_EVERY == 0;
         lookups++;
+        if (sample.is_sampled || rocks_may_wait_for_slow_disk(rocks))
+            sample.began_us = clock_mono_us();
     }
 
-    if (sample.is_sampled || sample.is_timed) {
+    if (sample.began_us != 0 || sample.is_timed) {
         sample.counters = rocksdb_perfcontext_create();
         rocksdb_perfcontext_reset(sample.counters);
         rocksdb_set_perf_level(ROCKS_PERF_COUNT);
@@ -97,6 +102,10 @@ static void end_counting_blocks(struct rocks *rocks, struct sample sample)
 
     if (sample.is_timed)
         rocks_end_timed_read(rocks, file_blocks);
+    if (sample.began_us != 0 && file_blocks > 0) {
+        atomic_fetch_add(&rocks->engine.file_reads_us, clock_mono_us() - sample.began_us);
+        atomic_fetch_add(&rocks->engine.file_reads, file_blocks);
+    }
     if (sample.is_sampled) {
         atomic_fetch_add(&rocks->block_hits,
                          SAMPLE_EVERY * rocksdb_perfcontext_metric(sample.counters, rocksdb_block_cache_hit_count));
@@ -381,7 +390,7 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     disable_perf_counters_once();
     rocks_key(&full_key, family, key);
 
-    struct sample sample = begin_counting_blocks(/* is_lookup */ true);
+    struct sample sample = begin_counting_blocks(rocks, /* is_lookup */ true);
     engine_begin_read();
     rocksdb_pinnableslice_t *found =
         rocksdb_get_pinned_cf(rocks->db, special_options != NULL ? special_options : rocks->default_read_options,
@@ -533,7 +542,7 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
 
     /* Make the real move. */
     if (it->err == OK) {
-        struct sample sample = begin_counting_blocks(/* is_lookup */ !is_step(move));
+        struct sample sample = begin_counting_blocks(it->rocks, /* is_lookup */ !is_step(move));
         engine_begin_read();
         move_raw_iter(it->raw, move, seek_key);
         end_counting_blocks(it->rocks, sample);

@@ -258,6 +258,8 @@ void rocks_levels_update(struct rocks *rocks);
  * wait and the disk has recently been slow. Otherwise it may start the thread's timer (rocks_wait.c), so call
  * rocks_check_for_slow_reads after the read. */
 bool rocks_must_use_cache_only(struct rocks *rocks);
+/* Returns whether this thread may wait for the disk, and reads of other threads have been slow lately. */
+bool rocks_may_wait_for_slow_disk(const struct rocks *rocks);
 
 /* A cheap first check for a slow disk. Call it after one or a few reads. If they took long and the thread has slept in
  * them, the thread's next reads are timed one by one (rocks_begin_timed_read). */

@@ -52,6 +52,12 @@ static bool is_debt_too_high(struct rocks *rocks)
     return debt_us > DEBT_ALLOWED_US;
 }
 
+bool rocks_may_wait_for_slow_disk(const struct rocks *rocks)
+{
+    return engine_no_wait_section() == 0 &&
+           atomic_load_explicit(&rocks->debt_paid_off_at_us, memory_order_relaxed) != 0;
+}
+
 bool rocks_must_use_cache_only(struct rocks *rocks)
 {
     uint64_t section = engine_no_wait_section();

@@ -970,6 +970,12 @@ bool store_has_damage(struct store *store)
     return store->engine->ops->has_damage(store->engine);
 }
 
+void store_take_file_reads(struct store *store, uint64_t *ret_count, uint64_t *ret_total_us)
+{
+    *ret_count = atomic_exchange(&store->engine->file_reads, 0);
+    *ret_total_us = atomic_exchange(&store->engine->file_reads_us, 0);
+}
+
 bool store_is_backlogged(struct store *store)
 {
     return store->engine->ops->is_backlogged(store->engine);

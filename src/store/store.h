@@ -286,6 +286,8 @@ bool store_would_have_waited(void);
 /* Makes this thread increment *count before and after each lookup and iterator move, so the count is odd during a
  * read. Another thread can then distinguish slow work from a read that hangs. NULL stops the counting. */
 void store_count_reads(atomic_uint *count);
+/* Returns how many blocks a sample of the lookups has read from files since the last call, and how long that took. */
+void store_take_file_reads(struct store *store, uint64_t *ret_count, uint64_t *ret_total_us);
 /* Returns the number of lookups and iterator moves that this thread has made. */
 uint64_t store_thread_reads(void);
 

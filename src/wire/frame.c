@@ -35,8 +35,9 @@ uint32_t frame_max_bytes(uint8_t kind)
         return WIRE_NOTIFICATION_MAX_BYTES;
     case FRAME_PING:
     case FRAME_PONG:
-    case FRAME_CLOCK:
         return WIRE_PING_MAX_BYTES;
+    case FRAME_CLOCK:
+        return WIRE_CLOCK_MAX_BYTES;
     default:
         return 0;
     }
@@ -101,6 +102,42 @@ enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *
     return OK;
 }
 
+static void put_health(struct buf *body, const struct frame_health *health)
+{
+    assert(health->links_count <= FRAME_LINKS_MAX);
+    buf_put_le64(body, health->process);
+    buf_put_u8(body, health->fitness);
+    buf_put_u8(body, health->is_serving);
+    buf_put_le16(body, health->syncs_ms);
+    buf_put_le16(body, health->reads_ms);
+    buf_put_u8(body, health->links_count);
+    for (uint8_t i = 0; i < health->links_count; i++) {
+        buf_put_le16(body, health->links[i].to);
+        buf_put_le16(body, health->links[i].pings.at_least_ms);
+        buf_put_le16(body, health->links[i].pings.at_most_ms);
+    }
+}
+
+/* Returns false if there are too many links. */
+static bool read_health(struct reader *reader, struct frame_health *ret)
+{
+    ret->process = reader_le64(reader);
+    ret->fitness = reader_u8(reader);
+    ret->is_serving = reader_u8(reader) != 0;
+    ret->syncs_ms = reader_le16(reader);
+    ret->reads_ms = reader_le16(reader);
+    ret->links_count = reader_u8(reader);
+    if (ret->links_count > FRAME_LINKS_MAX)
+        return false;
+
+    for (uint8_t i = 0; i < ret->links_count; i++) {
+        ret->links[i].to = reader_le16(reader);
+        ret->links[i].pings.at_least_ms = reader_le16(reader);
+        ret->links[i].pings.at_most_ms = reader_le16(reader);
+    }
+    return true;
+}
+
 void frame_put_clock(struct buf *body, const struct frame_clock *clock)
 {
     buf_put_le64(body, clock->asked_ms);
@@ -109,6 +146,7 @@ void frame_put_clock(struct buf *body, const struct frame_clock *clock)
     buf_put_le64(body, clock->trusted_ms);
     buf_put_le64(body, clock->last_backup_ms);
     buf_put_le64(body, clock->last_full_backup_ms);
+    put_health(body, &clock->health);
 }
 
 enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why)
@@ -121,8 +159,8 @@ enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct w
     ret->last_backup_ms = reader_le64(&reader);
     ret->last_full_backup_ms = reader_le64(&reader);
 
-    if (!reader_is_done(&reader))
-        return why_set(why, ERR_BAD_FORMAT, "a clock has %zu bytes: must be 48", body.len);
+    if (!read_health(&reader, &ret->health) || !reader_is_done(&reader))
+        return why_set(why, ERR_BAD_FORMAT, "a clock of %zu bytes is malformed", body.len);
     return OK;
 }
 

@@ -44,6 +44,27 @@ void frame_encode_ping(struct buf *buf, bool is_pong, uint64_t number);
 /* Decodes the body of a PING or PONG frame. Errors: ERR_BAD_FORMAT */
 MUST_USE enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *why);
 
+enum { FRAME_DELAY_MAX_MS = UINT16_MAX, FRAME_LINKS_MAX = 64 };
+
+/* The bounds of a delay that was measured repeatedly: it has often reached at_least_ms, and hardly ever exceeded
+ * at_most_ms. Without measurements they are 0 and FRAME_DELAY_MAX_MS. */
+struct frame_delay {
+    uint16_t at_least_ms, at_most_ms;
+};
+
+/* What a node has measured lately, so that its peers can compare themselves with it. See node/health/health.c. */
+struct frame_health {
+    uint64_t process;            /* differs after each start of the sender */
+    uint8_t fitness;             /* how good a leader the sender would be; 0 is best */
+    bool is_serving;             /* it is ready, and not slow */
+    uint16_t syncs_ms, reads_ms; /* upper bounds for its disk */
+    uint8_t links_count;
+    struct frame_link {
+        uint16_t to; /* a node id */
+        struct frame_delay pings;
+    } links[FRAME_LINKS_MAX];
+};
+
 /* The body of a CLOCK frame. Two nodes learn each other's clock with three frames: a request, a reply that is also a
  * request, and a reply. The round-trip time bounds the error. */
 struct frame_clock {
@@ -56,11 +77,12 @@ struct frame_clock {
     /* When the last backup of any kind ended, and the last full one; 0: the sender knows of none. See
      * node/time/last_backup.c. */
     uint64_t last_backup_ms, last_full_backup_ms;
+    struct frame_health health;
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);
 /* Decodes the body of a CLOCK frame.
- * Errors: ERR_BAD_FORMAT  the body has the wrong length; *ret is overwritten even then */
+ * Errors: ERR_BAD_FORMAT  the body has the wrong length, or too many links; *ret is overwritten even then */
 MUST_USE enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why);
 
 /* Splits received data into frames. Until frame_reader_trust is called, it accepts only HELLO frames, which limits

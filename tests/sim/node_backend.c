@@ -383,8 +383,21 @@ static enum step do_heal(struct world *world, const struct words *words)
     (void)words;
     memset(world->is_cut, 0, sizeof(world->is_cut));
     memset(world->is_clogged, 0, sizeof(world->is_clogged));
+    memset(world->delay_ms, 0, sizeof(world->delay_ms));
     memset(world->sim->is_slot_cut, 0, sizeof(world->sim->is_slot_cut));
     memset(world->sim->is_raft_cut, 0, sizeof(world->sim->is_raft_cut));
+    return STEP_OK;
+}
+
+/* delay N MS: each parcel from or to this node takes that long. */
+static enum step do_delay(struct world *world, const struct words *words)
+{
+    uint64_t ms;
+    SEAT(machine)
+    if (words->words_count < 3 || !word_to_number(words->word[2], &ms) || ms > STALL_MAX_MS)
+        return STEP_UNKNOWN;
+    for (node_id to = 1; to <= world->nodes; to++)
+        world->delay_ms[machine->id][to] = world->delay_ms[to][machine->id] = ms;
     return STEP_OK;
 }
 
@@ -602,6 +615,8 @@ static const struct {
     {"serve-full", verb_serve_full},
     {"quiet", verb_quiet},
     {"rolling", verb_rolling},
+    {"sick", verb_sick},
+    {"delay", do_delay},
     {"member", verb_member},
     {"wipe", verb_wipe},
     {"lose", verb_lose},

@@ -111,6 +111,7 @@ static void heal_machines(struct world *world, const bool in[WORLD_NODES_MAX + 1
             if (!in[to])
                 continue;
             world->is_cut[id][to] = world->is_clogged[id][to] = false;
+            world->delay_ms[id][to] = 0;
             struct list *queue = &world->links[id][to];
             for (struct list *item = queue->next; item != queue; item = item->next)
                 CONTAINER_OF(item, struct parcel, link)->is_held = false;
@@ -332,7 +333,6 @@ static enum step probe_all(struct world *world, const bool in[WORLD_NODES_MAX + 
                     return step;
                 /* it was leaving when it received the request */
                 ok = ok || !world_is_member(world, id);
-                /* A node that had a slow disk does not lead for ten seconds. */
                 if (!ok && !world_run(world, 1000))
                     return STEP_FAILED;
             }

@@ -300,6 +300,10 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         return expect_sender(world, machine, words);
     if (strcmp(what, "alarm") == 0)
         return expect_alarm(world, machine, words);
+    if (strcmp(what, "degraded") == 0)
+        return expect_degraded(world, machine, words);
+    if (strcmp(what, "avoided") == 0)
+        return expect_flag(world, words, node_is_avoided(machine->node));
     if (strcmp(what, "floor") == 0)
         return expect_floor(world, machine, words);
     struct raft_status status;

@@ -21,6 +21,10 @@ bool world_restart_all(struct world *world);
 /* rolling [down=MS] [kill=1]: all faults end. Then each member is restarted as soon as all are ready. (node_rolling.c) */
 enum step verb_rolling(struct world *world, const struct words *words);
 enum step expect_ready(struct world *world, const struct words *words); /* expect ready N [no] */
+/* sick N|all ...: all faults end, and then one lasts for a while. (node_sick.c) */
+enum step verb_sick(struct world *world, const struct words *words);
+/* expect degraded N CAUSE, with a cause of node_cause_slug */
+enum step expect_degraded(struct world *world, struct machine *machine, const struct words *words);
 /* expect sender N channel user active|idle|none: the user's row in N's own store. (node_senders.c) */
 enum step expect_sender(struct world *world, struct machine *machine, const struct words *words);
 bool world_heal_all(struct world *world); /* ends all faults, and starts all nodes; false: one does not start */

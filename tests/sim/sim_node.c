@@ -983,9 +983,41 @@ static void draw_last_copy(struct rng *rng, struct buf *line, struct drawn *d)
     buf_append_string(line, "quiet days=2\n");
 }
 
+/* A fault of one node or one link, at any strength that a user would notice; or all nodes are equally slow. */
+static void draw_sickness(struct rng *rng, struct buf *line, const struct drawn *d)
+{
+    unsigned node = (unsigned)rng_between(rng, 1, d->founders), other = (unsigned)node_after(node, d->founders);
+    unsigned ms = (unsigned)rng_between(rng, 50, one_in(rng, 2) ? 100 : 1000);
+    switch (rng_below(rng, 9)) {
+    case 0:
+        buf_printf(line, "sick %u syncs=%u\n", node, ms);
+        break;
+    case 1:
+        buf_printf(line, "sick %u reads=%u\n", node, ms);
+        break;
+    case 2:
+        buf_printf(line, "sick %u pings=%u\n", node, ms);
+        break;
+    case 3: /* it runs a tenth of the time */
+        buf_printf(line, "sick %u freeze=450 every=500\n", node);
+        break;
+    case 4:
+        buf_printf(line, "sick %u freeze=%u every=12000\n", node, (unsigned)rng_between(rng, 4, 8) * 1000);
+        break;
+    case 5:
+        buf_printf(line, "sick %u to=%u cut=1\n", node, other);
+        break;
+    case 6:
+        buf_printf(line, "sick %u to=%u pings=%u\n", node, other, ms);
+        break;
+    default:
+        buf_printf(line, "sick all %s=%u\n", one_in(rng, 2) ? "syncs" : "pings", MIN(ms, 400u));
+    }
+}
+
 /* Half of the seeds end their faults without a request, the others under requests. Some have a last fault before: a
  * slot without a majority, two damaged replicas, a wrong data directory, or a node that returns.
- * Some end with a check of the replicas, or with full disks. */
+ * Some end with a sick node, a check of the replicas, or full disks. */
 static void draw_last(struct rng *rng, struct buf *line, void *state)
 {
     struct drawn *d = state;
@@ -1006,7 +1038,9 @@ static void draw_last(struct rng *rng, struct buf *line, void *state)
         unsigned down_ms = (unsigned)rng_below(rng, 20000);
         buf_printf(line, "rolling down=%u kill=%d\n", down_ms, one_in(rng, 2));
     }
-    if (one_in(rng, 5))
+    if (d->founders > 2 && one_in(rng, 6))
+        draw_sickness(rng, line, d);
+    else if (one_in(rng, 5))
         buf_printf(line, "audit %u\n", (unsigned)rng_below(rng, 100000));
     else if (d->has_full_disks && one_in(rng, 2))
         buf_printf(line, "serve-full %u\n", (one_in(rng, 2) ? 1 : 500) * MIB);
@@ -1088,7 +1122,7 @@ static const struct generator generator = {
             "disk_full old_data_directory new_data_directory ANSWERED "
             "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE WAITER_REMOTE WAITER_UNLISTED "
             "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED "
-            "rolling ROLLED MORE_REPLICAS FEWER_REPLICAS REPLICAS_CANCELLED "
+            "sick SICK ALL_SICK rolling ROLLED MORE_REPLICAS FEWER_REPLICAS REPLICAS_CANCELLED "
             "lose return REPLACED LOST_MAJORITY LOST_IN_CHANGE RETURNED_BEFORE RETURNED_DURING RETURNED_AFTER "
             "HOLE IMPORT_KNOWN IMPORT_DELETED seq_taken seq_skipped timestamp_too_early timestamp_in_future "
             "REFUSED UNKNOWN",

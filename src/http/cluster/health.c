@@ -25,7 +25,8 @@ void livez_run(struct request *req)
 }
 
 /* ---- readyz --------------------------------------------------------------------------------------- */
-static const char *const check_names[NODE_READY_CHECKS] = {"store", "cluster", "leaders", "replicas", "stopping"};
+static const char *const check_names[NODE_READY_CHECKS] = {"store",    "cluster",  "leaders",
+                                                           "replicas", "degraded", "stopping"};
 
 struct ready_check {
     bool is_excluded;
@@ -56,7 +57,8 @@ static enum err parse_excluded(struct request *req, struct ready_check *checks, 
         size_t i = find_check(bytes_of(text.data + start, end - start));
         if (i == NODE_READY_CHECKS)
             return why_set(why, ERR_BAD_PARAMETER,
-                           "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'stopping'");
+                           "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas', 'degraded' "
+                           "and 'stopping'");
 
         checks[i].is_excluded = true;
         start = end + 1;
@@ -264,9 +266,9 @@ static void readyz_answer(struct request *req, bool has_passed_stop_check)
 
     node_get_cluster(http_node(req->http), cluster);
     fill_checks(req, cluster, checks);
-    /* The check `replicas` fails while this node's data is behind the leaders. That is no reason to keep the node
-     * running, so ?maintenance=1 ignores it. */
+    /* That this node is behind the leaders or degraded is no reason to keep it running. */
     checks[NODE_READY_REPLICAS].is_excluded |= is_for_maintenance;
+    checks[NODE_READY_DEGRADED].is_excluded |= is_for_maintenance;
 
     const struct ready_check *failed = first_failed(checks);
     if (failed != NULL)

@@ -80,6 +80,20 @@ static void write_replica_catchups(struct buf *out, const char *prefix, const st
                        node_catchup_reason_slug((enum node_catchup_reason)reason), metrics->catchups[mode][reason]);
 }
 
+/* Writes why this node is degraded, with the two delays that were compared. */
+static void write_verdict(struct buf *out, const char *prefix, const struct node_verdict *verdict)
+{
+    metrics_head(out, prefix, "degraded_seconds", "gauge",
+                 "The delay for which this node is degraded or far from the others, by its cause. Otherwise 0.");
+    for (enum node_cause cause = NODE_WELL + 1; cause < NODE_CAUSES; cause++)
+        buf_printf(out, "%sdegraded_seconds{cause=\"%s\"} %g\n", prefix, node_cause_slug(cause),
+                   cause == verdict->cause ? verdict->own_ms / 1e3 : 0);
+
+    metrics_head(out, prefix, "degraded_others_seconds", "gauge",
+                 "The delay of the other nodes with which degraded_seconds was compared. Otherwise 0.");
+    buf_printf(out, "%sdegraded_others_seconds %g\n", prefix, verdict->others_ms / 1e3);
+}
+
 /* Writes the metrics of the process, under the names that all Prometheus clients use and without our prefix. */
 static void write_process(struct buf *out)
 {
@@ -170,6 +184,7 @@ void metrics_run(struct request *req)
     }
 
     metrics_write_alarms(req, prefix);
+    write_verdict(out, prefix, &metrics->verdict);
     write_replica_catchups(out, prefix, metrics);
     write_replica_comparisons(out, prefix, metrics);
 

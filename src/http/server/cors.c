@@ -10,9 +10,9 @@
 
 /* Reply headers that scripts may read, in addition to those that are always allowed. */
 static const char exposed_headers[] =
-    "Allow, ETag, Lethe-Applied-Index, Lethe-Cluster, Lethe-Leader, Lethe-Message-Id, Lethe-Message-Version, "
-    "Lethe-Next-Cursor, Lethe-Node, Lethe-Slot-Count, Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, "
-    "X-Request-Id";
+    "Allow, ETag, Lethe-Applied-Index, Lethe-Cluster, Lethe-Degraded, Lethe-Leader, Lethe-Message-Id, "
+    "Lethe-Message-Version, Lethe-Next-Cursor, Lethe-Node, Lethe-Slot-Count, Lethe-Timestamp, Location, Retry-After, "
+    "WWW-Authenticate, X-Request-Id";
 /* Request headers that the server uses (on_header in header_block.c). */
 static const char allowed_headers[] =
     "Accept, Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Lethe-Cluster, "

@@ -47,6 +47,8 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     ok &= add_header(response, "X-Content-Type-Options", "nosniff"); /* a browser must not run a payload as a page */
 
     ok &= add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
+    if (node_is_avoided(http_node(ex->req.http)))
+        ok &= add_header(response, "Lethe-Degraded", "true");
     if (ex->req.leader != 0) {
         ok &= add_header(response, "Lethe-Leader", digits_of(ex->req.leader, number));
         ok &= add_header(response, "Lethe-Slot-Count", digits_of(node_slot_count(http_node(ex->req.http)), number));

@@ -235,7 +235,7 @@ void route_transfer(struct group *group, struct node_call *call)
         err = raft_transfer(group->raft, call->transfer.to);
     if (err == ERR_IGNORED || err == ERR_CONFLICT) {
         const char *text = has_named_target ? "that node cannot lead this slot: it must be a voter that is up, "
-                                              "has not lost data, and has no slow disk"
+                                              "has not lost data, and is not degraded"
                                             : "no other voter of this slot is up and has all entries";
         waiter_finish(node, call, ERR_CONFLICT, text);
         return;

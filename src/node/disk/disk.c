@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the disk batches, which the disk thread runs (disk_thread.c), and detects a slow disk. A batch has up to four
+/* Builds the disk batches, which the disk thread runs (disk_thread.c), and notices when the disk hangs. A batch has up to four
  * *parts*, which are run and reported in this order:
  *
  *   INSTALL  Writes rows of installs, without a sync. The last rows of an install come before everything else.
@@ -20,6 +20,7 @@
 #include "node/disk/space.h"
 #include "node/health/alarm.h"
 #include "node/health/fail.h"
+#include "node/health/health.h"
 #include "node/limits.h"
 #include "node/state/clock.h"
 #include "node/state/node_state.h"
@@ -474,6 +475,8 @@ static void submit(struct node *node, struct node_disk_batch *batch)
     disk->upkeep_due = false;
     batch->part_to_run = batch->part_to_report = disk_part_from(batch, NODE_DISK_INSTALL);
 
+    batch->write_began_us = node_now_us(node);
+
     disk->in_flight = batch;
     disk->in_flight_since_ms = node->now_ms;
     disk->progress_age_ms = disk->backlog_age_ms = 0;
@@ -531,23 +534,6 @@ void disk_hand_over(struct node *node)
 
 /* ---- detecting a slow disk ------------------------------------------------------------------- */
 
-bool disk_is_slow(const struct node *node)
-{
-    return node->disk->is_slow;
-}
-
-/* Returns whether this node may lead. A node that is stopping, or whose disk hangs now, must not. A node whose disk
- * was slow recently may lead as a last resort, because all disks can be slow at once. So may a node whose clock no
- * majority confirms, one that is outrun, and one with a damaged SST file. */
-static enum raft_may_lead may_lead_now(const struct node *node)
-{
-    if (node->has_begun_drain || node->disk->is_hanging)
-        return RAFT_LEAD_NO;
-    if (node->disk->is_slow || time_is_lacking(node))
-        return RAFT_LEAD_LAST;
-    return node->disk->is_outrun || node->has_damaged_table ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
-}
-
 static void report_to_core(struct group *group, enum raft_may_lead may_lead, uint32_t free_mb)
 {
     raft_may_lead(group->raft, may_lead, free_mb);
@@ -560,7 +546,7 @@ void disk_report(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         if (!group_is_alone(group)) {
-            report_to_core(group, may_lead_now(node), space_free_mb(node));
+            report_to_core(group, health_may_lead(group), space_free_mb(node));
             group_mark_dirty(group);
             continue;
         }
@@ -583,136 +569,22 @@ void disk_discount_pause(struct node *node, uint64_t ms)
     node->disk->in_flight_since_ms += MIN(ms, age_ms);
 }
 
-static bool has_peer_applied(const struct group *group, raft_index index)
-{
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    for (uint32_t i = 0; i < status.peers_count; i++)
-        if (status.peers[i].may_lead && status.peers[i].applied >= index)
-            return true;
-    return false;
-}
-
-/* Chooses a parked entry for the next race. The slots take turns in providing the entry. Does nothing if no slot has a
- * suitable entry. */
-static void begin_race(struct node *node)
+/* Holds the alarm slow_disk from the moment that work has waited too long for the disk until NODE_DISK_CALM_MS after
+ * the last such moment. The alarm does not depend on the other nodes, and has no effect on who leads. */
+static void update_alarm(struct node *node, bool is_write_late, bool is_read_late)
 {
     struct disk *disk = node->disk;
-    for (uint32_t i = 1; i <= node->groups_count; i++) {
-        const struct group *group = &node->groups[(disk->race.slot + i) % node->groups_count];
-
-        /* Normally only a leader races. A node that is outrun has given up its leaderships, but keeps timing its parked
-         * entries to learn whether it is still slow. */
-        bool may_race = group->role == RAFT_LEADER || disk->is_outrun;
-        if (may_race && disk_is_parked(group)) {
-            const struct disk_apply *parked = disk_parked(group);
-            raft_index last_parked = parked->entries[parked->entries_count - 1].index;
-            disk->race = (struct race){.slot = group->slot, .index = last_parked};
-            return;
-        }
-    }
-}
-
-/* Called when this node has lost a race. After NODE_RACES_LOST_MAX losses in close succession, raises the alarm
- * slow_disk and sets is_outrun. */
-static void lose_race(struct node *node)
-{
-    struct disk *disk = node->disk;
-    if (node->now_ms - disk->last_race_lost_ms > NODE_READ_CALM_MS) /* the earlier losses are too long ago to count */
-        disk->races_lost = 0;
-    disk->races_lost++;
-    disk->last_race_lost_ms = node->now_ms;
-
-    /* While is_slow is set, the node already avoids leading and has raised the alarm. */
-    if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
-        return;
-
-    disk->is_outrun = disk->has_late_read_alarm = true;
-    disk->last_late_read_ms = node->now_ms;
-    log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
-    alarm_raise(node, NODE_ALARM_SLOW_DISK,
-                "entries wait much longer for their rows than on other nodes: these lead the slots of this node");
-}
-
-/* Runs the races (../README.md, "Races"). Called at each tick. */
-static void watch_race(struct node *node)
-{
-    struct disk *disk = node->disk;
-    struct race *race = &disk->race;
-    const struct group *group = &node->groups[race->slot];
-    uint64_t quick_ms = NODE_RACE_QUICK_MS + NODE_RACE_QUICK_TICKS * (uint64_t)node->options.tick_ms;
-
-    /* If this node has applied the entry of the race in time, or no race is running (index 0), start a new race. */
-    if (race->index <= group->applied) {
-        race->index = 0;
-        if (node->now_ms >= disk->race_resume_ms)
-            begin_race(node);
-        return;
-    }
-
-    /* This node still waits for the entry. During the first quick_ms, note whether a follower has applied it. */
-    race->age_ms += node->options.tick_ms;
-    if (race->age_ms <= quick_ms)
-        race->has_quick_peer |= has_peer_applied(group, race->index);
-    if (race->age_ms < NODE_RACE_FACTOR * quick_ms)
-        return;
-
-    /* This node has taken too long, and the race ends. */
-    race->index = 0;
-    if (disk->is_outrun)
-        /* The node already avoids leading. Its reads are still slow, so restart the wait of NODE_READ_CALM_MS. */
-        disk->last_late_read_ms = node->now_ms;
-    else if (race->has_quick_peer)
-        lose_race(node);
-    else if (group->role == RAFT_LEADER)
-        /* The followers were slow too, so the whole cluster may be overloaded. Chance would then decide who wins a
-         * race, so run none for a while. */
-        disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
-}
-
-/* Raises the alarm slow_disk when some work has waited too long for a disk read. oldest_ms is the longest current wait.
- *
- * After NODE_READ_CALM_MS without late reads, ends the alarm and clears is_outrun. */
-static void watch_late_reads(struct node *node, uint64_t oldest_ms)
-{
-    struct disk *disk = node->disk;
-    if (disk->is_slow) {
-        /* The disk has a worse problem: a write or read has hung recently. is_slow already makes the node avoid
-         * leading, and update_is_slow raises and ends the same alarm. So leave both tasks to that function. */
-        disk->has_late_read_alarm = disk->is_outrun = false;
-    } else if (oldest_ms > NODE_READ_LATE_MS) {
-        disk->last_late_read_ms = node->now_ms;
-        if (!disk->has_late_read_alarm) {
-            disk->has_late_read_alarm = true;
-            log_warn("node", "reads of tables are slow", "age_ms=%" PRIu64, oldest_ms);
-            alarm_raise(node, NODE_ALARM_SLOW_DISK,
-                        "requests or background work have waited more than %d ms for rows that are not in memory",
-                        NODE_READ_LATE_MS);
-        }
-    } else if (disk->has_late_read_alarm && node->now_ms - disk->last_late_read_ms > NODE_READ_CALM_MS) {
-        disk->has_late_read_alarm = disk->is_outrun = false;
-        log_info("node", "reads of tables are fast again");
-        alarm_end(node, NODE_ALARM_SLOW_DISK);
-    }
-}
-
-/* Marks the disk as slow, with an alarm, from the moment it hangs (is_hanging) until NODE_DISK_CALM_MS afterwards.
- * For the messages, write_hangs says whether a write or a read hangs, and age_ms for how long. */
-static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
-{
-    if (node->disk->is_hanging) {
-        node->disk->last_hang_ms = node->now_ms;
-        if (!node->disk->is_slow) {
-            node->disk->is_slow = true;
-            log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64, age_ms);
-            alarm_raise(node, NODE_ALARM_SLOW_DISK,
-                        "%s has taken more than %d ms: other nodes lead the slots of this node if they can",
-                        write_hangs ? "a write" : "a read", write_hangs ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
-        }
-    } else if (node->disk->is_slow && node->now_ms - node->disk->last_hang_ms > NODE_DISK_CALM_MS) {
-        node->disk->is_slow = false;
+    if (is_write_late || is_read_late) {
+        const char *what = is_write_late ? "a write" : "work that reads rows which are not in memory";
+        if (disk->late_ms == 0)
+            log_warn("node", "the disk is slow", "late=%s", is_write_late ? "write" : "read");
+        alarm_hold(node, NODE_ALARM_SLOW_DISK, "%s has taken more than %d ms", what,
+                   is_write_late ? NODE_DISK_SLOW_MS : NODE_READ_LATE_MS);
+        disk->late_ms = node->now_ms;
+    } else if (disk->late_ms != 0 && node->now_ms - disk->late_ms > NODE_DISK_CALM_MS) {
         log_info("node", "the disk is fast again");
         alarm_end(node, NODE_ALARM_SLOW_DISK);
+        disk->late_ms = 0;
     }
 }
 
@@ -752,17 +624,12 @@ void disk_watch(struct node *node)
 
     struct background_reads reads = background_tick_reads(node);
 
-    /* The disk hangs while the running disk batch or a single read takes too long. The node must not lead then. */
-    bool write_hangs = batch_age_ms > NODE_DISK_SLOW_MS;
-    enum raft_may_lead may_lead_before = may_lead_now(node);
-    node->disk->is_read_hanging = reads.hung_ms > NODE_READ_HUNG_MS;
-    node->disk->is_hanging = write_hangs || node->disk->is_read_hanging;
+    /* The disk hangs while the running disk batch or a single read takes too long. */
+    uint64_t write_hung_ms = batch_age_ms > NODE_DISK_SLOW_MS ? batch_age_ms : 0;
+    uint64_t read_hung_ms = reads.hung_ms > NODE_READ_HUNG_MS ? reads.hung_ms : 0;
+    node->disk->is_read_hanging = read_hung_ms != 0;
 
-    update_is_slow(node, write_hangs, write_hangs ? batch_age_ms : reads.hung_ms);
-
-    watch_race(node);
-    watch_late_reads(node, reads.oldest_ms);
-
-    if (may_lead_now(node) != may_lead_before)
+    update_alarm(node, write_hung_ms != 0, reads.oldest_ms > NODE_READ_LATE_MS);
+    if (health_note_hang(node, (uint32_t)MIN(MAX(write_hung_ms, read_hung_ms), UINT32_MAX)))
         disk_report(node);
 }

@@ -114,9 +114,12 @@ struct node_disk_batch {
     enum node_disk_part part_to_run;    /* NODE_DISK_PARTS: none is left. Thread: disk */
     enum node_disk_part part_to_report; /* the first part whose result the loop has not handled */
     bool has_failed;                    /* a part failed; the parts after it are skipped. Thread: disk */
+    uint64_t write_began_us;            /* when the part before WRITE ended, or the batch was submitted */
     /* results of each part */
     enum err err[NODE_DISK_PARTS];
     struct why why[NODE_DISK_PARTS];
+    uint64_t sync_us,
+        sync_bytes; /* of a part WRITE that has only appended to the Raft log; otherwise sync_bytes is 0 */
     struct space_measurement space; /* the free space that UPKEEP has measured */
 };
 
@@ -126,27 +129,15 @@ struct disk {
     struct node_disk_batch *filling;   /* the next batch, which the loop is adding to */
     struct node_disk_batch *in_flight; /* the batch that the disk thread is running; NULL: none */
     struct disk_apply *parked;         /* owned array, by slot: committed entries that wait for a prefetch */
-    /* When in_flight was submitted, when the disk last hung, and when reads were last late */
-    uint64_t in_flight_since_ms, last_hang_ms, last_late_read_ms;
+    uint64_t in_flight_since_ms;
+    uint64_t late_ms;          /* when work was last late, while the alarm slow_disk is raised; otherwise 0 */
     atomic_bool has_applied;   /* set by the disk thread after each entry that it applies; cleared by disk_watch */
     atomic_uint batch_reads;   /* store_count_reads of the disk batches */
     unsigned seen_batch_reads; /* by disk_watch */
     uint64_t progress_age_ms;  /* the age of in_flight when disk_watch last saw it apply or read */
     uint64_t backlog_age_ms;   /* likewise for store_is_backlogged */
-    bool is_hanging;           /* a write or a read is overdue now */
     bool is_read_hanging;      /* a read is overdue now */
-    bool is_slow;              /* a write or a read was overdue within the last NODE_DISK_CALM_MS */
     bool upkeep_due;           /* the next batch must have the part UPKEEP */
-    bool has_late_read_alarm;  /* slow_disk is raised because reads were late, or races were lost */
-    bool is_outrun;            /* this node has lost NODE_RACES_LOST_MAX races: its reads are slower than the others' */
-    struct race {              /* see watch_race */
-        slot_id slot;
-        raft_index index;    /* the entry; 0: no race is running */
-        uint64_t age_ms;     /* how long the race has run, counted in ticks */
-        bool has_quick_peer; /* a follower has applied the entry in time */
-    } race;
-    uint32_t races_lost;                        /* in close succession */
-    uint64_t last_race_lost_ms, race_resume_ms; /* when the last race was lost; no race begins before race_resume_ms */
 };
 
 void disk_new(struct node *node);
@@ -215,8 +206,7 @@ void disk_installed_clear(struct node_disk_batch *batch);
 void disk_watch(struct node *node);
 /* Reports that the loop was paused for ms, so that this time is not blamed on the running disk batch. */
 void disk_discount_pause(struct node *node, uint64_t ms);
-bool disk_is_slow(const struct node *node); /* whether a write or read has hung within NODE_DISK_CALM_MS */
-/* Reports to every Raft core whether this node may lead, and how much disk space is free. */
+/* Reports to every Raft core whether this node may lead (health_may_lead), and how much disk space is free. */
 void disk_report(struct node *node);
 
 #endif

@@ -6,16 +6,16 @@
  *
  * The leadership of a slot moves only to a node that leads at least two slots fewer, so no move is ever reversed.
  *
- * A node transfers slots only to peers that can lead at once: they have been up for a while, are near the end of the
- * log, and have free disk space. Such a peer can still lose its election, for example because it cannot reach a
+ * A node transfers slots only to peers that can lead at once: they are well, have been up for a while, are near the
+ * end of the log, and have free disk space. Such a peer can still lose its election, for example because it cannot reach a
  * majority, and the slot accepts no writes meanwhile. After such a failure the peer is offered only one slot, after
  * a delay that doubles each time.
  *
  * The planning functions identify a node by its index in plan->nodes. */
 #include "node/members/balance.h"
 
-#include "node/disk/disk.h"
 #include "node/disk/space.h"
+#include "node/health/health.h"
 #include "node/limits.h"
 #include "node/members/state.h"
 #include "sys/log.h"
@@ -164,11 +164,10 @@ static void check_transfer_results(struct node *node)
     }
 }
 
+/* Whether data from the peer has arrived for UP_MS without a break, and still does. */
 static bool is_steadily_up(const struct node *node, const struct peer *peer)
 {
-    if (peer->is_link_broken || peer->contact_ms == 0 || peer->up_ms == 0)
-        return false;
-    return node->now_ms - peer->contact_ms < NODE_PEER_SILENT_MS && node->now_ms - peer->up_ms >= UP_MS;
+    return node_peer_is_up(node, peer->member.id) && peer->contact_ms - peer->up_ms >= UP_MS;
 }
 
 /* Returns how many slots may be transferred to the peer now. */
@@ -177,7 +176,7 @@ static uint32_t capacity_of(const struct node *node, const struct peer *peer)
     const struct peer_notes *notes = notes_of(node, peer);
     if (peer->member.id == node->options.id || !table_may_lead(node, peer->member.id))
         return 0;
-    if (!is_steadily_up(node, peer) || !is_backoff_over(node, notes))
+    if (!is_steadily_up(node, peer) || !health_is_well(node, peer->member.id) || !is_backoff_over(node, notes))
         return 0;
 
     /* If the last transfer to the peer has failed, it gets one slot as a trial. Otherwise there is no limit. */
@@ -276,8 +275,8 @@ void balance_each_second(struct node *node)
 {
     check_transfer_results(node);
 
-    bool has_disk_trouble = disk_is_slow(node) || space_is_low(node);
-    if (!node->options.balance || has_disk_trouble || atomic_load_explicit(&node->draining, memory_order_relaxed))
+    /* A node that is not well, or low on space, hands its slots over by other rules. */
+    if (!node->options.balance || !health_is_well(node, node->options.id) || space_is_low(node))
         return;
 
     struct node_leader_move moves[MOVES_MAX];

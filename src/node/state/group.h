@@ -84,7 +84,7 @@ struct group {
     struct members_replica_set replica_set;
     node_id reported_leader;
 
-    /* What disk.c last passed to raft_may_lead: whether this node may lead, and its free disk space */
+    /* What disk_report last passed to raft_may_lead: whether this node may lead, and its free disk space */
     enum raft_may_lead may_lead;
     uint32_t free_mb;
     /* For a follower with a full disk (is_needed_for_commit in space.c). refused_index: log index of the last entry

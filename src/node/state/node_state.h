@@ -55,6 +55,7 @@ struct node {
     atomic_bool has_damaged_table; /* an SST file is damaged: the latest result of store_has_damage */
     atomic_bool has_damage;        /* is_damaged is set in at least one group */
     atomic_bool purge_waits;       /* a purge waits for older RocksDB snapshots to close. Set by erasure/ */
+    atomic_bool is_avoided;        /* see node_is_avoided. Written by health/ */
     atomic_bool read_failed;       /* the disk failed a read */
     atomic_int rejection;          /* enum err: see node_rejection. Written by members/ */
     /* members/grow.c: a node of 'cluster.members' has data of another cluster, so writes are refused */
@@ -72,6 +73,7 @@ struct node {
     struct prefetcher *reads;             /* disk/reads.c */
     struct notifier *notifier;            /* notifications/notifications.c */
     struct alarms *alarms;                /* health/alarm.c */
+    struct health *health;                /* health/health.c */
     struct last_backup *last_backup;      /* time/last_backup.c */
     struct calls *calls;                  /* calls/ */
     struct catchup *catchup;              /* catchup/ */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Computes the cluster time. It is kept as an offset to the boot clock (state/clock.h), and so are the wall clocks of
- * the members, which exchange them once a second.
+ * the members, which exchange them about once a second.
  *
  * 1. The time follows the median of the clocks while a majority of the members agrees with that median. A node that
  *    has seen no such majority since its start proposes nothing.
@@ -25,6 +25,7 @@
 #include "base/alloc.h"
 #include "node/disk/disk.h"
 #include "node/health/alarm.h"
+#include "node/health/health.h"
 #include "node/state/node_state.h"
 #include "node/time/cluster_time.h"
 #include "sys/log.h"
@@ -34,7 +35,9 @@ enum {
     TIME_STEP_MS = 5000, /* clocks that differ by at most this much agree */
     TIME_DAY_MS = 86400000,
     TIME_JUMP_MS = 7 * TIME_DAY_MS,
-    TIME_ASK_MS = 1000,      /* interval at which clocks are exchanged */
+    /* The interval at which clocks are exchanged. The frames also serve as pings (health/health.c). With a round number
+     * they could miss every pause of a peer that pauses regularly, as under a quota of processor time. */
+    TIME_ASK_MS = 1137,
     TIME_ASK_FIRST_MS = 100, /* the same interval until a majority has agreed for the first time */
     TIME_FRESH_MS = 10000,   /* older replies are ignored */
     TIME_TRIP_MAX_MS = 2000, /* replies with a longer round trip are ignored */
@@ -95,8 +98,8 @@ static bool has_recent_clock(const struct node *node, const struct peer *peer, u
     return peer->clock_heard_ms != 0 && boot_now(node) - peer->clock_heard_ms < within_ms;
 }
 
-/* Sends this node's wall clock to the peer in a CLOCK frame, together with its trusted time and the times of the last
- * backups.
+/* Sends this node's wall clock to the peer in a CLOCK frame, together with its trusted time, the times of the last
+ * backups, and its health.
  *
  * A frame can ask, answer, or both. A node asks by putting its boot clock into asked_ms. The answer echoes that value
  * in answered_ms, from which the asker learns the round trip. Pass answered_ms 0 to ask without answering. */
@@ -110,6 +113,7 @@ static void send_clock(struct node *node, const struct peer *peer, uint64_t answ
                                 .answered_ms = answered_ms,
                                 .wall_ms = node->world.wall_ms(node->world.arg),
                                 .trusted_ms = node->time->trusted_ms};
+    health_send(node, peer->member.id, &clock);
 
     struct buf body = BUF_INIT;
     frame_put_clock(&body, &clock);
@@ -124,6 +128,8 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     uint64_t boot_ms = boot_now(node), round_trip_ms = boot_ms - clock->answered_ms;
     if (peer == NULL || from == node->options.id)
         return;
+
+    health_receive(node, from, clock);
 
     bool is_answer = clock->answered_ms != 0;
     bool is_timely = clock->answered_ms <= boot_ms && round_trip_ms <= TIME_TRIP_MAX_MS;
@@ -266,8 +272,6 @@ static void update_is_lacking(struct node *node, const struct poll *poll)
     if (is_lacking == node->clock.is_lacking)
         return;
 
-    /* Despite its name, disk_report covers the clock too: it tells each Raft group whether this node may lead, judging
-     * by the disk and by is_lacking. */
     node->clock.is_lacking = is_lacking;
     disk_report(node);
 }

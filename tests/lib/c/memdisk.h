@@ -75,6 +75,8 @@ void memdisk_refuse_log(struct memdisk *disk, bool refuse);
  * must not wait (store_forbid_waiting), and otherwise loads the block. Every n-th read removes some block from the
  * cache; the seed says which. 0, the default: everything is in memory. */
 void memdisk_set_cache(struct memdisk *disk, uint32_t n, uint64_t seed);
+/* Sets the time that store_take_file_reads reports for each block that is loaded. No time passes. */
+void memdisk_time_file_reads(struct memdisk *disk, uint64_t us);
 /* While it is set, reads that may wait load no block: they are those of the test. */
 void memdisk_bypass_cache(struct memdisk *disk, bool bypasses);
 /* Each read of the Raft log adds `us` to *clock_us, which is borrowed. NULL ends that. */

@@ -90,6 +90,7 @@ struct memdisk {
     struct bad_block bad;
     bool is_backlogged;
     uint32_t evicts_every; /* memdisk_set_cache */
+    uint64_t file_read_us; /* memdisk_time_file_reads */
     uint64_t cached;       /* a bit for each block */
     uint64_t reads, waits, bypassed;
     _Atomic uint64_t steps; /* memdisk_steps */

@@ -29,6 +29,7 @@ struct memory_snapshot {
 
 struct memory_iter {
     struct engine_iter iter;
+    struct engine *engine;
     struct memdisk *disk;
     const struct memtable *table;
     struct memtable_node *node;
@@ -353,6 +354,13 @@ void memdisk_set_cache(struct memdisk *disk, uint32_t n, uint64_t seed)
     mutex_unlock(&disk->lock);
 }
 
+void memdisk_time_file_reads(struct memdisk *disk, uint64_t us)
+{
+    mutex_lock(&disk->lock);
+    disk->file_read_us = us;
+    mutex_unlock(&disk->lock);
+}
+
 void memdisk_bypass_cache(struct memdisk *disk, bool bypasses)
 {
     mutex_lock(&disk->lock);
@@ -377,8 +385,9 @@ uint64_t memdisk_bypassed(struct memdisk *disk)
 }
 
 /* The hash of a key chooses one of 64 blocks. */
-static bool would_wait(struct memdisk *disk, enum store_family family, struct bytes key)
+static bool would_wait(struct engine *engine, enum store_family family, struct bytes key)
 {
+    struct memdisk *disk = disk_of(engine);
     engine_end_read();
     if (disk->evicts_every == 0)
         return false;
@@ -395,6 +404,8 @@ static bool would_wait(struct memdisk *disk, enum store_family family, struct by
         return true;
     disk->cached |= block;
     disk->waits++;
+    engine->file_reads++;
+    engine->file_reads_us += disk->file_read_us;
     return false;
 }
 
@@ -417,7 +428,7 @@ static enum err memory_get(struct engine *engine, const struct engine_snapshot *
     const struct version *version = NULL;
     if (read_fails(disk))
         err = ERR_DISK_FAILED;
-    else if (would_wait(disk, family, key))
+    else if (would_wait(engine, family, key))
         err = engine_would_wait();
     else if (node != NULL && bytes_is_equal(memtable_key(node), key))
         version = memtable_visible(node, seq_of(disk, snapshot));
@@ -445,6 +456,7 @@ static struct engine_iter *memory_iter_new(struct engine *engine, const struct e
     (void)is_scan;
     struct memdisk *disk = disk_of(engine);
     struct memory_iter *it = alloc_zero(sizeof(*it));
+    it->engine = engine;
     it->disk = disk;
     it->table = &disk->tables[family];
     it->family = family;
@@ -463,7 +475,7 @@ static void settle_on(struct memory_iter *it, struct bytes from, struct memtable
     const struct version *version = NULL;
     if (read_fails(it->disk))
         it->err = ERR_DISK_FAILED;
-    else if (it->err == OK && would_wait(it->disk, it->family, from))
+    else if (it->err == OK && would_wait(it->engine, it->family, from))
         it->err = engine_would_wait();
     if (it->err != OK)
         node = NULL;

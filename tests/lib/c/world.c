@@ -408,6 +408,7 @@ bool machine_background(struct machine *machine)
         return false;
     struct node_background_task *task = machine->background[worker];
     if (!machine->has_read[worker]) {
+        memdisk_time_file_reads(machine->disk, machine->read_ms * 1000);
         memdisk_bypass_cache(machine->disk, false);
         node_background_run(task);
         memdisk_bypass_cache(machine->disk, true);

@@ -140,7 +140,8 @@ struct world {
     struct list links[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1];
     uint32_t link_counts[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1];
     bool is_cut[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1];
-    bool is_clogged[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1]; /* the sender's buffer is full */
+    bool is_clogged[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1];   /* the sender's buffer is full */
+    uint64_t delay_ms[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1]; /* that each parcel takes, besides the weather */
     struct weather weather;
     uint64_t slow_installs_ms;                             /* time that each INSTALL frame takes, one after the other */
     bool (*drops)(const struct parcel *parcel, void *arg); /* world_drop_if */

@@ -109,7 +109,7 @@ static const struct parcel *last_slow_install(const struct world *world, node_id
 static uint64_t due_us(struct world *world, const struct parcel *parcel)
 {
     const struct weather *weather = &world->weather;
-    uint64_t ret = world->now_us;
+    uint64_t ret = world->now_us + world->delay_ms[parcel->from][parcel->to] * 1000;
     if (weather->delay_ms > 0)
         ret += rng_below(&world->rng, weather->delay_ms) * 1000;
     if (world->slow_installs_ms > 0 && parcel->kind == PARCEL_INSTALL && parcel_body(parcel).data[0] == CHUNK_ROWS) {

@@ -842,6 +842,18 @@ uint32_t node_feature_level(const struct node *node)
     return 4;
 }
 
+bool node_is_avoided(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+const char *node_cause_slug(enum node_cause cause)
+{
+    static const char *const slugs[NODE_CAUSES] = {"a", "b", "c", "d", "e", "f", "g", "h"};
+    return slugs[cause];
+}
+
 node_id node_self(const struct node *node)
 {
     (void)node;

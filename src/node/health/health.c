@@ -1,0 +1,447 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Keeps the recent delays of this node and the reports of its peers, and acts on the verdict (health.h). Nothing here
+ * is stored, so a node that starts is well. */
+#include "node/health/health.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "node/health/alarm.h"
+#include "node/health/verdict.h"
+#include "node/state/node_state.h"
+#include "sys/log.h"
+
+enum {
+    WINDOW = 20,       /* samples that are kept of each delay; there is about one a second */
+    AT_LEAST_RANK = 4, /* the lower bound of a delay is the fourth longest sample, */
+    AT_MOST_RANK = 2,  /* and the upper bound the second longest, so that one outlier does not count */
+    KNOWN_AFTER = 6,   /* pings have no upper bound before there are this many samples */
+
+    SILENT_S = 3,     /* the report of a peer that has owed an answer for this many seconds is out of date */
+    CUT_S = 5,        /* the link may be cut. If the peer is dead instead, the other peers have said so by then */
+    LATE_MS = 1000,   /* a ping that takes this long is more than an outlier */
+    OUTAGE_MS = 2000, /* one that takes this long is an outage, */
+    OUTAGE_MEMORY_MS = 120000, /* and two outages within this time are a habit */
+
+    WRITE_BYTES_PER_US = 50, /* a large write may take as long as this rate needs, and not count as a slow sync */
+
+    PROBATION_FIRST_MS = 10000, /* a verdict outlasts its cause by this time, */
+    PROBATION_GROWTH = 4,       /* which grows by this factor with each relapse, */
+    PROBATION_MAX_MS = 300000,  /* up to this limit */
+    FORGIVEN_MS = 600000,       /* a node that has been well for this long has no relapse, but a first verdict */
+};
+
+/* Who should rather lead: a node gives way to a voter that is earlier in this list. The numbers are sent to peers. */
+enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_SLOW, FITNESS_BAD_LINK, FITNESS_UNWILLING };
+
+struct window {
+    uint16_t samples_ms[WINDOW]; /* a ring */
+    uint8_t count, next;
+};
+
+/* The syncs or the reads of this node. Each second gives one sample, which is their mean. */
+struct disk_delays {
+    struct window window;
+    uint64_t total_us, count; /* in this second */
+    uint16_t latest_ms;       /* the sample of the last second that had any */
+};
+
+/* This node's pings to a peer. Times are those of world.boot_ms. */
+struct link {
+    node_id peer; /* 0: unused */
+    struct window window;
+    uint16_t distance_ms;
+    uint64_t asked_ms;  /* the oldest ping without an answer; 0: there is none */
+    uint32_t waited_s;  /* for that answer. It is counted, so that a pause of this node does not add to it */
+    uint64_t outage_ms; /* when the last outage ended; 0: there was none */
+    bool has_report;
+    struct frame_health report;
+};
+
+struct health {
+    struct disk_delays syncs, reads;
+    struct link links[NODE_MEMBERS_MAX];
+    uint32_t hung_ms;
+    bool is_ready;
+
+    struct node_verdict verdict;
+    uint64_t probation_ms; /* 0: the node has always been well */
+    uint64_t trusted_ms;   /* when the last probation ends or ended */
+};
+
+void health_new(struct node *node)
+{
+    node->health = alloc_zero(sizeof(*node->health));
+}
+
+void health_free(struct node *node)
+{
+    free(node->health);
+}
+
+/* ---- samples ---------------------------------------------------------------------------------- */
+
+static uint16_t clamp_delay(uint64_t ms)
+{
+    return (uint16_t)MIN(ms, (uint64_t)FRAME_DELAY_MAX_MS);
+}
+
+static void window_add(struct window *window, uint16_t ms)
+{
+    window->samples_ms[window->next] = ms;
+    window->next = (window->next + 1) % WINDOW;
+    window->count = MIN(window->count + 1, WINDOW);
+}
+
+static struct frame_delay window_bounds(const struct window *window)
+{
+    uint16_t longest_ms[AT_LEAST_RANK] = {0}; /* in descending order */
+    for (size_t i = 0; i < WINDOW; i++) {
+        uint16_t ms = window->samples_ms[i];
+        for (size_t rank = 0; rank < AT_LEAST_RANK; rank++) {
+            uint16_t shorter_ms = MIN(ms, longest_ms[rank]);
+            longest_ms[rank] = MAX(ms, longest_ms[rank]);
+            ms = shorter_ms;
+        }
+    }
+    return (struct frame_delay){.at_least_ms = longest_ms[AT_LEAST_RANK - 1],
+                                .at_most_ms = longest_ms[AT_MOST_RANK - 1]};
+}
+
+static void end_second(struct disk_delays *delays)
+{
+    if (delays->count > 0)
+        delays->latest_ms = clamp_delay(delays->total_us / delays->count / 1000);
+    window_add(&delays->window, delays->count > 0 ? delays->latest_ms : 0);
+    delays->total_us = delays->count = 0;
+}
+
+/* An idle disk gives no sign of being slow. But it has not become fast either, so its upper bound stays. */
+static struct frame_delay disk_bounds(const struct disk_delays *delays)
+{
+    struct frame_delay ret = window_bounds(&delays->window);
+    ret.at_most_ms = MAX(ret.at_most_ms, delays->latest_ms);
+    return ret;
+}
+
+void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes)
+{
+    node->health->syncs.total_us += took_us - MIN(took_us, bytes / WRITE_BYTES_PER_US);
+    node->health->syncs.count++;
+}
+
+void health_note_ready(struct node *node, bool is_ready)
+{
+    node->health->is_ready = is_ready;
+}
+
+/* ---- pings ------------------------------------------------------------------------------------ */
+
+static uint64_t boot_now(const struct node *node)
+{
+    return node->world.boot_ms(node->world.arg);
+}
+
+/* Returns the link to a member. A new member takes the place of one that has left. */
+static struct link *link_to(const struct node *node, node_id id)
+{
+    struct link *links = node->health->links;
+    for (size_t i = 0; i < NODE_MEMBERS_MAX; i++)
+        if (links[i].peer == id)
+            return &links[i];
+
+    size_t i = 0;
+    while (links[i].peer != 0 && node_find_peer(node, links[i].peer) != NULL)
+        i++;
+    links[i] = (struct link){.peer = id, .distance_ms = FRAME_DELAY_MAX_MS};
+    return &links[i];
+}
+
+/* One outage is no reason to distrust a peer: it costs as much as a crash. So a late answer counts only for the upper
+ * bound. But it fills the lower bound too if outages repeat, however few of the samples they are. */
+static void record_answer(struct link *link, uint64_t now_ms)
+{
+    uint16_t took_ms = clamp_delay(now_ms - link->asked_ms);
+    unsigned weight = took_ms >= LATE_MS ? AT_MOST_RANK : 1;
+    if (took_ms >= OUTAGE_MS) {
+        if (link->outage_ms != 0 && link->asked_ms - link->outage_ms < OUTAGE_MEMORY_MS)
+            weight = AT_LEAST_RANK;
+        link->outage_ms = now_ms;
+    }
+
+    for (unsigned i = 0; i < weight; i++)
+        window_add(&link->window, took_ms);
+    link->distance_ms = MIN(link->distance_ms, took_ms);
+    link->asked_ms = link->waited_s = 0;
+}
+
+static uint16_t waited_ms_of(const struct link *link, uint64_t now_ms)
+{
+    return link->waited_s == 0 ? 0 : clamp_delay(now_ms - link->asked_ms);
+}
+
+/* A ping that has no answer yet counts only for the upper bound. */
+static struct frame_delay ping_bounds(const struct link *link, uint64_t now_ms)
+{
+    struct frame_delay ret = window_bounds(&link->window);
+    bool is_known = link->window.count >= KNOWN_AFTER;
+    ret.at_most_ms = is_known ? MAX(ret.at_most_ms, waited_ms_of(link, now_ms)) : FRAME_DELAY_MAX_MS;
+    return ret;
+}
+
+/* Returns the last report of a member other than this node, or NULL if it does not answer. */
+static const struct frame_health *report_of(const struct node *node, const struct peer *peer)
+{
+    const struct link *link = link_to(node, peer->member.id);
+    return link->has_report && link->waited_s < SILENT_S ? &link->report : NULL;
+}
+
+static bool is_self(const struct node *node, const struct peer *peer)
+{
+    return peer->member.id == node->options.id;
+}
+
+/* ---- what follows from the verdict -------------------------------------------------------------- */
+
+static enum fitness fitness_of(enum node_cause cause)
+{
+    static const enum fitness table[NODE_CAUSES] = {
+        [NODE_WELL] = FITNESS_WELL,          [NODE_FAR] = FITNESS_FAR,           [NODE_SLOW_SYNCS] = FITNESS_SLOW,
+        [NODE_SLOW_READS] = FITNESS_SLOW,    [NODE_SLOW_PINGS] = FITNESS_SLOW,   [NODE_HUNG_DISK] = FITNESS_SLOW,
+        [NODE_SLOW_LINK] = FITNESS_BAD_LINK, [NODE_CUT_LINK] = FITNESS_BAD_LINK,
+    };
+    return table[cause];
+}
+
+/* A node that is stopping, or whose disk hangs now, could not commit anything. */
+static bool cannot_lead(const struct node *node)
+{
+    return node->has_begun_drain || node->health->hung_ms != 0;
+}
+
+static enum fitness own_fitness(const struct node *node)
+{
+    bool is_unwilling = cannot_lead(node) || time_is_lacking(node) || node->has_damaged_table;
+    return is_unwilling ? FITNESS_UNWILLING : fitness_of(node->health->verdict.cause);
+}
+
+static enum fitness fitness_of_peer(const struct node *node, const struct peer *peer)
+{
+    const struct frame_health *report = report_of(node, peer);
+    if (report == NULL || peer->is_link_broken || peer->state != MEMBERS_ACTIVE)
+        return FITNESS_UNWILLING;
+    return MIN(report->fitness, FITNESS_UNWILLING);
+}
+
+bool health_is_well(const struct node *node, node_id id)
+{
+    const struct peer *peer = node_find_peer(node, id);
+    if (id == node->options.id)
+        return own_fitness(node) == FITNESS_WELL;
+    return peer != NULL && fitness_of_peer(node, peer) == FITNESS_WELL;
+}
+
+enum raft_may_lead health_may_lead(const struct group *group)
+{
+    const struct node *node = group->node;
+    enum fitness fitness = own_fitness(node);
+    if (fitness == FITNESS_WELL)
+        return RAFT_LEAD_YES;
+    if (fitness == FITNESS_UNWILLING)
+        return cannot_lead(node) ? RAFT_LEAD_NO : RAFT_LEAD_LAST;
+
+    /* Give way only to a better voter. Without one, this node must also accept a leadership that is handed to it. */
+    for (uint32_t i = 0; i < node->peers_count; i++) {
+        const struct peer *peer = &node->peers[i];
+        if (!is_self(node, peer) && raft_is_voter(group->raft, peer->member.id) &&
+            fitness_of_peer(node, peer) < fitness)
+            return RAFT_LEAD_LAST;
+    }
+    return RAFT_LEAD_YES;
+}
+
+/* Whether this node would slow its clients down. With a bad link it does not, once a third node leads. */
+static bool is_slow(const struct node *node)
+{
+    return fitness_of(node->health->verdict.cause) == FITNESS_SLOW;
+}
+
+/* Whether a majority of the cluster is ready and not slow. So clients never avoid more than a minority. */
+static bool can_others_serve(const struct node *node)
+{
+    uint32_t serving = 0;
+    for (uint32_t i = 0; i < node->peers_count; i++) {
+        const struct peer *peer = &node->peers[i];
+        const struct frame_health *report = is_self(node, peer) ? NULL : report_of(node, peer);
+        serving += report != NULL && report->is_serving;
+    }
+    return serving > node->peers_count / 2;
+}
+
+struct node_verdict health_verdict(const struct node *node)
+{
+    return node->health->verdict;
+}
+
+bool node_is_avoided(const struct node *node)
+{
+    return atomic_load_explicit(&node->is_avoided, memory_order_relaxed);
+}
+
+/* ---- reports ---------------------------------------------------------------------------------- */
+
+void health_send(struct node *node, node_id to, struct frame_clock *clock)
+{
+    const struct health *health = node->health;
+    const struct store_identity *identity = store_identity(node->store);
+    struct frame_health *report = &clock->health;
+    report->process = identity->incarnation + identity->boot;
+    report->fitness = own_fitness(node);
+    report->is_serving = health->is_ready && !node->has_begun_drain && !is_slow(node);
+    report->syncs_ms = disk_bounds(&health->syncs).at_most_ms;
+    report->reads_ms = disk_bounds(&health->reads).at_most_ms;
+
+    static_assert((int)FRAME_LINKS_MAX >= (int)NODE_MEMBERS_MAX, "a report has room for all peers");
+    uint64_t now_ms = boot_now(node);
+    for (uint32_t i = 0; i < node->peers_count; i++) {
+        node_id id = node->peers[i].member.id;
+        if (id != node->options.id)
+            report->links[report->links_count++] = (struct frame_link){id, ping_bounds(link_to(node, id), now_ms)};
+    }
+
+    struct link *link = link_to(node, to);
+    if (link->asked_ms == 0)
+        link->asked_ms = clock->asked_ms;
+}
+
+void health_receive(struct node *node, node_id from, const struct frame_clock *clock)
+{
+    struct link *link = link_to(node, from);
+
+    /* The peer has started again. The time for which it was down is no fault of the new process. */
+    if (!link->has_report || link->report.process != clock->health.process)
+        *link = (struct link){.peer = from, .distance_ms = link->distance_ms};
+    link->has_report = true;
+    link->report = clock->health;
+
+    if (link->asked_ms != 0 && clock->answered_ms >= link->asked_ms)
+        record_answer(link, boot_now(node));
+}
+
+/* ---- the verdict ------------------------------------------------------------------------------ */
+
+static struct node_verdict judge(const struct node *node)
+{
+    const struct health *health = node->health;
+    const struct peer *self = node_find_peer(node, node->options.id);
+    struct observations seen = {.self = node->options.id,
+                                .has_zone = self != NULL && self->zone[0] != '\0',
+                                .hung_ms = health->hung_ms,
+                                .syncs = disk_bounds(&health->syncs),
+                                .reads = disk_bounds(&health->reads)};
+
+    uint64_t now_ms = boot_now(node);
+    for (uint32_t i = 0; i < node->peers_count; i++) {
+        const struct peer *peer = &node->peers[i];
+        if (is_self(node, peer))
+            continue;
+        const struct link *link = link_to(node, peer->member.id);
+        struct frame_delay pings = ping_bounds(link, now_ms);
+        if (link->waited_s >= CUT_S)
+            pings.at_least_ms = waited_ms_of(link, now_ms);
+        seen.peers[seen.peers_count++] = (struct observed_peer){
+            .id = peer->member.id, .pings = pings, .distance_ms = link->distance_ms, .report = report_of(node, peer)};
+    }
+    return verdict_of(&seen);
+}
+
+/* Sets the verdict in force from the one that was just reached. A node may look well only because it has less to do
+ * now. So each relapse makes the next probation longer, and leaders do not move back and forth. */
+static void update_verdict(struct node *node, const struct node_verdict *reached)
+{
+    struct health *health = node->health;
+    if (reached->cause == NODE_WELL) {
+        if (node->now_ms >= health->trusted_ms)
+            health->verdict = *reached;
+        return;
+    }
+
+    if (health->verdict.cause == NODE_WELL) {
+        bool is_relapse = health->probation_ms != 0 && node->now_ms - health->trusted_ms < FORGIVEN_MS;
+        health->probation_ms =
+            is_relapse ? MIN(health->probation_ms * PROBATION_GROWTH, PROBATION_MAX_MS) : PROBATION_FIRST_MS;
+    }
+    health->verdict = *reached;
+    health->trusted_ms = node->now_ms + health->probation_ms;
+}
+
+/* Tells the operator of the verdict in force. A far node is where it was meant to be, so it has no alarm. */
+static void announce(struct node *node, bool has_changed, bool is_on_probation)
+{
+    const struct health *health = node->health;
+    char reason[NODE_NOTICE_MAX_BYTES];
+    if (health->verdict.cause == NODE_WELL) {
+        if (has_changed) {
+            log_info("node", "this node is well again");
+            alarm_end(node, NODE_ALARM_DEGRADED);
+        }
+        return;
+    }
+
+    verdict_describe(&health->verdict, reason, sizeof(reason));
+    if (health->verdict.cause == NODE_FAR) {
+        if (has_changed)
+            log_info("node", "this node is far from the others, which lead if they can", "why=%s", LOG_QUOTED(reason));
+        alarm_end(node, NODE_ALARM_DEGRADED);
+        return;
+    }
+
+    if (has_changed)
+        log_warn("node", "this node is degraded, and others lead if they can", "why=%s", LOG_QUOTED(reason));
+    if (is_on_probation) {
+        alarm_hold(node, NODE_ALARM_DEGRADED, "%s; that has ended, and the node is trusted again in %" PRIu64 " s",
+                   reason, (health->trusted_ms - node->now_ms + 999) / 1000);
+    } else {
+        alarm_hold(node, NODE_ALARM_DEGRADED, "%s", reason);
+    }
+}
+
+/* Returns whether this node's fitness has changed. */
+static bool renew_verdict(struct node *node)
+{
+    enum fitness before = fitness_of(node->health->verdict.cause);
+    struct node_verdict reached = judge(node);
+    update_verdict(node, &reached);
+
+    bool has_changed = fitness_of(node->health->verdict.cause) != before;
+    announce(node, has_changed, /* is_on_probation */ reached.cause == NODE_WELL);
+    atomic_store_explicit(&node->is_avoided, is_slow(node) && can_others_serve(node), memory_order_relaxed);
+    return has_changed;
+}
+
+bool health_note_hang(struct node *node, uint32_t hung_ms)
+{
+    bool has_changed = (hung_ms != 0) != (node->health->hung_ms != 0);
+    node->health->hung_ms = hung_ms;
+    if (has_changed)
+        (void)renew_verdict(node);
+    return has_changed;
+}
+
+bool health_each_second(struct node *node)
+{
+    struct health *health = node->health;
+    store_take_file_reads(node->store, &health->reads.count, &health->reads.total_us);
+    end_second(&health->syncs);
+    end_second(&health->reads);
+
+    /* The ping that this very turn has sent cannot have an answer yet. */
+    uint64_t now_ms = boot_now(node);
+    for (size_t i = 0; i < NODE_MEMBERS_MAX; i++)
+        health->links[i].waited_s += health->links[i].asked_ms != 0 && health->links[i].asked_ms < now_ms;
+
+    /* A degraded node gives way or not according to its peers, whose fitness may have changed. */
+    return renew_verdict(node) || health->verdict.cause != NODE_WELL;
+}

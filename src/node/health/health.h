@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Collects what the verdict (verdict.h) needs, exchanges it with the peers, and says what follows from the verdict.
+ * Private to the module. Thread: loop. */
+#ifndef NODE_HEALTH_H
+#define NODE_HEALTH_H
+
+#include "node/state/group.h"
+#include "wire/frame.h"
+
+void health_new(struct node *node);
+void health_free(struct node *node);
+
+/* ---- observations ---------------------------------------------------------------------------- */
+/* Records that writing `bytes` to the Raft log took took_us, with the sync. */
+void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes);
+/* Records for how long a read or write has hung; 0: none hangs. Returns whether health_may_lead may have changed. */
+bool health_note_hang(struct node *node, uint32_t hung_ms);
+/* Records whether this node is ready, apart from the verdict. */
+void health_note_ready(struct node *node, bool is_ready);
+
+/* The CLOCK frames are the pings, and carry the reports. health_send fills in clock->health. Call it for each frame
+ * that is about to be sent, and health_receive for each that has arrived. */
+void health_send(struct node *node, node_id to, struct frame_clock *clock);
+void health_receive(struct node *node, node_id from, const struct frame_clock *clock);
+
+/* Ends the samples of this second, and renews the verdict. Returns whether health_may_lead may have changed. */
+bool health_each_second(struct node *node);
+
+/* ---- what follows ---------------------------------------------------------------------------- */
+/* Returns what to tell the core of a group that has other members (raft_may_lead). */
+enum raft_may_lead health_may_lead(const struct group *group);
+/* Returns whether the member, which may be this node, is well and willing to lead. */
+bool health_is_well(const struct node *node, node_id id);
+/* Returns the verdict in force. It outlasts its cause, because trust returns slowly. */
+struct node_verdict health_verdict(const struct node *node);
+
+#endif

@@ -1,0 +1,241 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One lasting fault beside steady requests: the cluster must work around it (I114), and do no more than that (I115). */
+#include <stdio.h>
+#include <string.h>
+
+#include "node_clients.h"
+#include "node_expect.h"
+
+enum {
+    STEP_MS = 50,
+    REQUEST_EACH_MS = 250,
+    NOTICE_MS = 30000, /* from then on, the fault must cost nothing */
+    WATCH_MS = 15000,
+    QUICK_MS = 15,     /* the disks and links of healthy nodes take no time; a follower learns of a commit in 10 ms */
+    TRUST_MS = 330000, /* the longest probation, and the time for which samples are kept */
+    FORGET_MS = 25000, /* that time alone */
+    BALANCE_MS = 10000,
+};
+
+struct sickness {
+    node_id node;  /* 0: all nodes have it */
+    node_id other; /* the fault is only on the link to this node; 0: it is not */
+    uint64_t syncs_ms, reads_ms, pings_ms, freeze_ms, every_ms;
+    bool is_cut;
+    uint64_t began_us;
+};
+
+static bool is_sick(const struct sickness *sickness, node_id id)
+{
+    return id == sickness->node || id == sickness->other;
+}
+
+static enum node_cause cause_of(struct world *world, node_id id)
+{
+    struct node_metrics metrics;
+    node_get_metrics(world_node(world, id), &metrics);
+    return metrics.verdict.cause;
+}
+
+/* Returns a member that is degraded although it is not sick, or 0. */
+static node_id find_wronged(struct world *world, const struct sickness *sickness)
+{
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (world_is_member(world, id) && !is_sick(sickness, id) && cause_of(world, id) != NODE_WELL)
+            return id;
+    return 0;
+}
+
+/* Waits until no member is degraded. */
+static enum step wait_trusted(struct world *world)
+{
+    const struct sickness none = {0};
+    for (uint64_t waited_ms = 0; find_wronged(world, &none) != 0; waited_ms += 1000) {
+        if (waited_ms > TRUST_MS)
+            return step_fail(world, "I115: node %llu is never trusted again", LLU(find_wronged(world, &none)));
+        if (!world_run(world, 1000))
+            return STEP_FAILED;
+    }
+    return STEP_OK;
+}
+
+/* Whether every slot can do without any one node, and all members are willing to lead. */
+static bool can_spare_a_node(struct world *world)
+{
+    for (node_id id = 1; id <= world->nodes; id++) {
+        const struct machine *machine = &world->machines[id];
+        if (!world_is_member(world, id))
+            continue;
+        if (!machine_is_live(machine) || machine->history->was_damaged || machine->history->has_bad_block)
+            return false;
+
+        struct node_cluster cluster;
+        node_get_cluster(machine->node, &cluster);
+        for (uint32_t i = 0; i < cluster.peers_count; i++)
+            if (!cluster.peers[i].up || cluster.peers[i].draining)
+                return false;
+    }
+
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        struct raft_status status;
+        node_id leader = world_leader(world, slot);
+        if (leader == 0 || !node_group_status(world_node(world, leader), slot, &status))
+            return false;
+        if (status.config.voters_count < 3 || !world_is_settled(world, slot, &status))
+            return false;
+    }
+    return true;
+}
+
+static void begin_sickness(struct world *world, struct sickness *sickness)
+{
+    sickness->began_us = world->now_us;
+    for (node_id id = 1; id <= world->nodes; id++) {
+        if (sickness->node != 0 && id != sickness->node)
+            continue;
+
+        world->machines[id].slow_ms = sickness->syncs_ms;
+        if (sickness->reads_ms != 0)
+            machine_slow_reads(&world->machines[id], sickness->reads_ms, /* evicts at each read */ 1);
+        for (node_id to = 1; to <= world->nodes; to++) {
+            if (to == id || (sickness->other != 0 && to != sickness->other))
+                continue;
+            world->delay_ms[id][to] = world->delay_ms[to][id] = sickness->pings_ms / 2;
+            world_cut(world, id, to, sickness->is_cut);
+        }
+    }
+}
+
+/* Sends a message and reads it, at the nodes in turn. Like a proxy, it leaves out those that ask to be avoided. */
+static void make_requests(struct world *world, uint64_t number)
+{
+    struct machine *machine = &world->machines[number % world->nodes + 1];
+    if (!machine_is_live(machine) || !world_is_member(world, machine->id) || node_is_avoided(machine->node))
+        return;
+
+    char line[96];
+    struct words words;
+    uint64_t channel = number / world->nodes % (4 * world->slots);
+    snprintf(line, sizeof(line), "send %llu between%llu \"s\" timeout=5000", LLU(machine->id), LLU(channel));
+    words_parse(&words, line);
+    (void)clients_send(world->sim->clients, machine, &words);
+
+    snprintf(line, sizeof(line), "read %llu between%llu timeout=5000", LLU(machine->id), LLU(channel));
+    words_parse(&words, line);
+    (void)clients_read(world->sim->clients, machine, &words);
+    machine_turn(machine);
+}
+
+static bool run_sick(struct world *world, const struct sickness *sickness, uint64_t ms)
+{
+    for (uint64_t end_us = world->now_us + ms * 1000; world->now_us < end_us;) {
+        uint64_t age_ms = (world->now_us - sickness->began_us) / 1000;
+        if (sickness->freeze_ms != 0)
+            world->machines[sickness->node].is_paused = age_ms % sickness->every_ms < sickness->freeze_ms;
+        if (age_ms % REQUEST_EACH_MS == 0)
+            make_requests(world, age_ms / REQUEST_EACH_MS);
+        if (!world_run(world, STEP_MS))
+            return false;
+
+        node_id wronged = find_wronged(world, sickness);
+        if (wronged != 0) {
+            world_fail(world, "I115: node %llu is degraded for its %s, but is no worse than the others", LLU(wronged),
+                       node_cause_slug(cause_of(world, wronged)));
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Checks the requests from number `first` on. Those that are still open have only just begun. */
+static void check_requests(struct world *world, uint32_t first)
+{
+    const struct clients *clients = world->sim->clients;
+    for (uint32_t i = first; i < clients->count; i++) {
+        const struct op *op = clients->ops[i];
+        uint64_t took_ms = ((op->is_open ? world->now_us : op->ended_us) - op->began_us) / 1000;
+        if (took_ms > QUICK_MS || (!op->is_open && op->err != OK))
+            world_fail(world, "I114: a request to node %llu for slot %u takes %llu ms, and ends with %s", LLU(op->node),
+                       op->slot, LLU(took_ms), op->is_open ? "nothing yet" : err_slug(op->err));
+    }
+}
+
+static void check_roles(struct world *world, const struct sickness *sickness)
+{
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (is_sick(sickness, world_leader(world, slot)))
+            world_fail(world, "I114: node %llu is sick or has a bad link, but leads slot %u",
+                       LLU(world_leader(world, slot)), slot);
+
+    /* Both ends of a bad link serve their clients well, once a third node leads. */
+    bool is_avoided = node_is_avoided(world_node(world, sickness->node));
+    if (is_avoided != (sickness->other == 0))
+        world_fail(world, "I114: node %llu is %savoided", LLU(sickness->node), is_avoided ? "" : "not ");
+}
+
+static bool parse_sickness(struct world *world, const struct words *words, struct sickness *ret)
+{
+    uint64_t id = 0;
+    if (words->words_count < 2 || (strcmp(words->word[1], "all") != 0 && !word_to_number(words->word[1], &id)))
+        return false;
+
+    *ret = (struct sickness){.node = id,
+                             .other = words_number(words, "to", 0),
+                             .syncs_ms = words_number(words, "syncs", 0),
+                             .reads_ms = words_number(words, "reads", 0),
+                             .pings_ms = words_number(words, "pings", 0),
+                             .freeze_ms = words_number(words, "freeze", 0),
+                             .every_ms = words_number(words, "every", 0),
+                             .is_cut = words_number(words, "cut", 0) != 0};
+    bool is_freeze_valid = ret->freeze_ms == 0 || (ret->node != 0 && ret->every_ms > ret->freeze_ms);
+    return ret->node <= world->nodes && ret->other <= world->nodes && is_freeze_valid;
+}
+
+enum step verb_sick(struct world *world, const struct words *words)
+{
+    struct sickness sickness;
+    if (!parse_sickness(world, words, &sickness))
+        return STEP_UNKNOWN;
+
+    /* Begin with a cluster that has forgotten its earlier faults. */
+    enum step step = world_converge(world, CONVERGE_TICKS);
+    if (step == STEP_OK)
+        step = world_run(world, FORGET_MS) ? wait_trusted(world) : STEP_FAILED;
+    if (step != STEP_OK)
+        return step;
+    bool are_members = (sickness.node == 0 || world_is_member(world, sickness.node)) &&
+                       (sickness.other == 0 || world_is_member(world, sickness.other));
+    if (!are_members || !can_spare_a_node(world))
+        return STEP_NOTHING;
+    if (!world_run(world, BALANCE_MS))
+        return STEP_FAILED;
+
+    /* If all nodes are sick, no leader may move. Otherwise none may move once the fault is noticed. */
+    uint64_t elections = world->sim->elections;
+    begin_sickness(world, &sickness);
+    if (!run_sick(world, &sickness, NOTICE_MS))
+        return STEP_FAILED;
+    if (sickness.node != 0)
+        elections = world->sim->elections;
+
+    uint32_t first = world->sim->clients->count;
+    if (!run_sick(world, &sickness, WATCH_MS))
+        return STEP_FAILED;
+    if (world->sim->elections != elections)
+        return step_fail(world, "I115: leaders have moved %llu times", LLU(world->sim->elections - elections));
+    if (sickness.node != 0) {
+        check_roles(world, &sickness);
+        check_requests(world, first);
+    }
+
+    tally_add(&world->sim->events, sickness.node == 0 ? "ALL_SICK" : "SICK", 1);
+    return world_heal_all(world) ? wait_trusted(world) : STEP_FAILED;
+}
+
+enum step expect_degraded(struct world *world, struct machine *machine, const struct words *words)
+{
+    const char *cause = node_cause_slug(cause_of(world, machine->id));
+    if (words->words_count < 4)
+        return STEP_UNKNOWN;
+    return strcmp(words->word[3], cause) == 0 ? STEP_OK : step_fail(world, "the cause is %s", cause);
+}
