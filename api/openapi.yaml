@@ -21,7 +21,8 @@ info:
     HTTP, and a request line and headers of more than 22 KiB together. It closes the connection, usually after a page
     of text/html without `X-Request-Id`, with the status 400, 413, 414, 431, 501 or 505. Every request may have
     an `X-Request-Id` and a `traceparent` (W3C Trace Context); both appear in the server's log. An invalid
-    `traceparent` is ignored. Operations on the insides of a cluster have `x-stability: unstable`, and may change before
+    `traceparent` is ignored. Every reply has `Lethe-Degraded: true` while its node is slow, and clients should ask
+    other nodes. Operations on the insides of a cluster have `x-stability: unstable`, and may change before
     version 1.0. All others only get additions.
   license:
     name: Apache-2.0
@@ -2645,8 +2646,9 @@ paths:
       - admin
       summary: Lists the alarms of all nodes.
       description: >-
-        `nospace`, `slow_disk`, `stale_credentials`, `old_nodes`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
-        `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster`, `cluster_replaced` and
+        `nospace`, `slow_disk`, `degraded`, `stale_credentials`, `old_nodes`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
+        `clock_jumped` confirms the new time for all nodes, and expiry continues. Clearing `degraded` makes the
+        cluster trust the node again at once. `diverged`, `corrupt`, `other_cluster`, `cluster_replaced` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late, for each node.
         This operation may change before version 1.0.
@@ -5532,6 +5534,7 @@ components:
           - corrupt
           - diverged
           - slow_disk
+          - degraded
           - clock_wrong
           - clock_unconfirmed
           - clock_jumped
@@ -7142,7 +7145,7 @@ components:
     exclude:
       name: exclude
       in: query
-      description: 'Checks to ignore, separated by commas: store, cluster, leaders, replicas, stopping.'
+      description: 'Checks to ignore, separated by commas: store, cluster, leaders, replicas, degraded, stopping.'
       schema:
         type: string
     maintenance:

@@ -39,6 +39,24 @@ groups:
           summary: "{{ $labels.instance }} is down"
           description: "Prometheus could not reach this node for a minute. Its slots remain available while a majority of their replicas is up."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodedown
+      - alert: LetheNodeDegraded
+        expr: lethe_alarms{kind="degraded"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is degraded
+            {{- $node := printf "{job=%q,instance=%q}" $labels.job $labels.instance }}
+            {{- $others := "" }}
+            {{- range query (print "lethe_degraded_others_seconds" $node) }}{{ $others = humanizeDuration .Value }}{{ end }}
+            {{- range query (print "lethe_degraded_seconds" $node " > 0") }}:
+            {{ if eq .Labels.cause "cut_link" }}it does not reach a node that others reach
+            {{- else if eq .Labels.cause "hung_disk" }}its disk hangs
+            {{- else if eq .Labels.cause "slow_link" }}pings to one node take {{ humanizeDuration .Value }}, {{ $others }} by way of another
+            {{- else }}{{ .Labels.cause }} take {{ humanizeDuration .Value }}, {{ $others }} on the others{{ end }}
+            {{- end }}
+          description: "Other nodes have taken over its leaderships where they can. 'lethectl status' has the details."
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodedegraded
       - alert: LetheNodeRestarts
         expr: changes(process_start_time_seconds{job="lethe"}[15m]) >= 3
         labels: {severity: warning}
@@ -50,6 +68,7 @@ groups:
         expr: >
           lethe_slots_at_risk > 0
           unless on (job, cluster) up{job="lethe"} == 0
+          unless on (job, cluster) lethe_alarms{kind="degraded"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -201,11 +220,12 @@ groups:
       - alert: LetheFsyncSlow
         expr: >
           histogram_quantile(0.99, sum by (instance, le) (rate(lethe_fsync_seconds_bucket[5m]))) > 0.25
+          unless on (instance) lethe_alarms{kind="degraded"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Disk writes on {{ $labels.instance }} are slow: the 99th percentile is {{ $value | humanizeDuration }}"
-          description: "All client writes wait for the disk. After a write that takes 1.5 s, the node gives up its leaderships."
+          description: "Client writes wait for the disks of a majority. The other nodes are not much faster, or this one would be degraded."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefsyncslow
       - alert: LetheWritesStall
         expr: >

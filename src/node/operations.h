@@ -189,7 +189,7 @@ const char *node_alarm_slug(enum node_alarm_kind kind); /* static text */
 uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KINDS]);
 /* Copies the most overdue item of each kind of background work. */
 void node_get_overdue(struct node *node, struct node_overdue ret[NODE_WORKS]);
-/* Clears an alarm whose cause no longer exists. Only clock_jumped can be cleared at any time.
+/* Clears an alarm whose cause no longer exists. Only clock_jumped and degraded can be cleared at any time.
  * Errors: ERR_NOT_FOUND  it is not raised
  *         ERR_CONFLICT   the cause still exists */
 MUST_USE enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct why *why);

@@ -115,6 +115,7 @@ static void put_health(struct buf *body, const struct frame_health *health)
         buf_put_le16(body, health->links[i].to);
         buf_put_le16(body, health->links[i].pings.at_least_ms);
         buf_put_le16(body, health->links[i].pings.at_most_ms);
+        buf_put_le16(body, health->links[i].distance_ms);
     }
 }
 
@@ -134,6 +135,7 @@ static bool read_health(struct reader *reader, struct frame_health *ret)
         ret->links[i].to = reader_le16(reader);
         ret->links[i].pings.at_least_ms = reader_le16(reader);
         ret->links[i].pings.at_most_ms = reader_le16(reader);
+        ret->links[i].distance_ms = reader_le16(reader);
     }
     return true;
 }

@@ -54,7 +54,7 @@ struct frame_delay {
 
 /* What a node has measured lately, so that its peers can compare themselves with it. See node/health/health.c. */
 struct frame_health {
-    uint64_t process;            /* differs after each start of the sender */
+    uint64_t process;            /* changes when earlier pings to the sender no longer count, as at its start */
     uint8_t fitness;             /* how good a leader the sender would be; 0 is best */
     bool is_serving;             /* it is ready, and not slow */
     uint16_t syncs_ms, reads_ms; /* upper bounds for its disk */
@@ -62,6 +62,7 @@ struct frame_health {
     struct frame_link {
         uint16_t to; /* a node id */
         struct frame_delay pings;
+        uint16_t distance_ms; /* the shortest ping since the sender started; FRAME_DELAY_MAX_MS: there was none */
     } links[FRAME_LINKS_MAX];
 };
 

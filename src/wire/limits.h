@@ -24,7 +24,7 @@ enum {
     WIRE_DIGESTS_MAX_BYTES = 256 * 1024,
     WIRE_NOTIFICATION_MAX_BYTES = 1024 * 1024,
     WIRE_PING_MAX_BYTES = 64,
-    WIRE_CLOCK_MAX_BYTES = 512,
+    WIRE_CLOCK_MAX_BYTES = 1024,
 
     /* ---- packets ---- */
     WIRE_PACKETS_MAX = 8192,        /* per frame: two for each slot */

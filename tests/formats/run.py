@@ -13,6 +13,7 @@ import tempfile
 import time
 
 from tests.lib import LETHECTL, LETHED, PATIENCE, Runner, check, equal, retry, run, tests_in
+from tests.lib.daemon import SLOW_ALARMS
 
 from .promises import broken_promises, current_names, served_contract
 from .sample import BEGIN, HERE, answer, cluster_of, kinds, lethectl, read, restore, with_clock
@@ -83,7 +84,7 @@ def answers_as_recorded(node, records):
 
 
 def has_no_alarm(node):
-    equal([one for one in node.ask("GET", "/v1/alarms").json["alarms"] if one["kind"] != "slow_disk"], [])
+    equal([one for one in node.ask("GET", "/v1/alarms").json["alarms"] if one["kind"] not in SLOW_ALARMS], [])
     return True
 
 

@@ -12,7 +12,7 @@ from .checks import check as expect
 from .checks import seconds_until, wait_until
 from .client import Client, answered
 from .cluster import ABSENT, Cluster
-from .daemon import FOR_FAULTS, Node
+from .daemon import FOR_FAULTS, SLOW_ALARMS, Node
 from .dump import dump
 from .history import History, now, slot_of
 from .workload import Load
@@ -135,8 +135,8 @@ class Context:
 
     def refuse_alarms(self, cluster):
         """Fails if an alarm is active that the test did not cause. Allowed are the test's ALARMS, and
-        'slow_disk', because the machine may be slow. Alarms that clear by themselves get time for it."""
-        provoked = ("slow_disk", *getattr(self.test, "ALARMS", ()))
+        those of a slow machine. Alarms that clear by themselves get time for it."""
+        provoked = (*SLOW_ALARMS, *getattr(self.test, "ALARMS", ()))
 
         def are_clear():
             left = [

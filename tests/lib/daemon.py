@@ -19,7 +19,8 @@ __all__ = ["BUILD", "LETHED", "NEXT", "Daemon", "Failure", "Node", "Skip", "fail
 FAILPOINTS = os.environ.get("LETHED_FAILPOINTS", os.path.join(BUILD + "-failpoints", "bin", "lethed"))
 # Tests with faults wait less for a reply, and use small disks.
 FOR_FAULTS = {"http": {"request_timeout": "5s"}, "storage": {"soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}}
-SERVES = "/readyz?exclude=replicas"  # also while the node catches up
+SERVES = "/readyz?exclude=replicas,degraded"  # also while the node catches up, or is not trusted after a fault
+SLOW_ALARMS = ("slow_disk", "degraded")  # any test can meet them on a busy machine
 
 
 def failpoints():
@@ -158,6 +159,10 @@ class Node:
         with self.connect(timeout) as connection:
             reply = connection.exchange(method, path, body, self.with_token(headers))
         return reply.status, reply.headers, reply.body
+
+    def member_id(self):
+        """The id by which the cluster knows this node. It differs from `id` after the loss of a volume."""
+        return int(self.ask("GET", "/livez").headers["Lethe-Node"])
 
     def alarms(self):
         """The alarms of this node, without those of the others."""

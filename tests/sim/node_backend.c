@@ -401,6 +401,14 @@ static enum step do_delay(struct world *world, const struct words *words)
     return STEP_OK;
 }
 
+/* pardon N: an operator clears the alarm `degraded`. */
+static enum step do_pardon(struct world *world, const struct words *words)
+{
+    LIVE(machine)
+    struct why why;
+    return did(node_clear_alarm(machine->node, NODE_ALARM_DEGRADED, &why) == OK);
+}
+
 /* clog 1->2: the buffer of this link is full, and the sender knows it. */
 static enum step do_clog(struct world *world, const struct words *words)
 {
@@ -617,6 +625,7 @@ static const struct {
     {"rolling", verb_rolling},
     {"sick", verb_sick},
     {"delay", do_delay},
+    {"pardon", do_pardon},
     {"member", verb_member},
     {"wipe", verb_wipe},
     {"lose", verb_lose},

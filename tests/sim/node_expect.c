@@ -222,14 +222,16 @@ static enum step expect_event(struct world *world, const struct words *words)
 /* expect alarm N clock_wrong: the node has raised this alarm. */
 static enum step expect_alarm(struct world *world, const struct machine *machine, const struct words *words)
 {
-    if (words->words_count != 4)
+    if (words->words_count < 4)
         return STEP_UNKNOWN;
     struct node_alarm alarms[NODE_ALARM_KINDS];
     uint32_t count = node_get_alarms(machine->node, alarms);
+    bool is_raised = false, want = words->words_count < 5 || strcmp(words->word[4], "no") != 0;
     for (uint32_t i = 0; i < count; i++)
-        if (strcmp(node_alarm_slug(alarms[i].kind), words->word[3]) == 0)
-            return STEP_OK;
-    return step_fail(world, "node %llu has no alarm %s", LLU(machine->id), words->word[3]);
+        is_raised |= strcmp(node_alarm_slug(alarms[i].kind), words->word[3]) == 0;
+    if (is_raised == want)
+        return STEP_OK;
+    return step_fail(world, "node %llu has %s alarm %s", LLU(machine->id), want ? "no" : "the", words->word[3]);
 }
 
 static uint64_t count_read_jobs(const struct machine *machine)

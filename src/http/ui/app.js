@@ -391,13 +391,15 @@ function lastContact(node) {
 }
 
 function nodeCard(node) {
-  const level = { up: "ok", down: "bad" }[node.state] ?? "warn";
+  const degraded = state.alarms.alarms?.find((alarm) => alarm.kind === "degraded" && alarm.node === node.id);
+  const level = degraded ? "warn" : { up: "ok", down: "bad" }[node.state] ?? "warn";
   const link = el("a", { href: "#nodes/" + node.id, "data-key": "node-" + node.id }, "Node " + node.id);
   return el("div", { class: "card " + level },
     el("h4", {}, link, muted("span", node.state + (node.self ? ", this page" : ""))),
     definitions([
       ["name", node.name || "none"],
       ...(node.refused ? [["refused", node.refused]] : []),
+      ...(degraded ? [["degraded", degraded.detail]] : []),
       ["leads", count(node.leader_count) + " of " + plural(node.slot_count, "slot")],
       ["HTTP", node.http_address || "unknown"],
       ["peer address", node.address],

@@ -207,8 +207,8 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
     if (found == NULL)
         return why_set(why, ERR_NOT_FOUND, "the alarm '%s' is not raised", kinds[kind].slug);
 
-    /* An active alarm cannot be cleared, except clock_jumped: by clearing it, the operator accepts the new time. */
-    if (found->active && kind != NODE_ALARM_CLOCK_JUMPED) {
+    /* Only two alarms can be cleared while they are active. The operator then vouches for the time, or for the node. */
+    if (found->active && kind != NODE_ALARM_CLOCK_JUMPED && kind != NODE_ALARM_DEGRADED) {
         return why_set(why, ERR_CONFLICT, "the cause of the alarm '%s' still exists: %s", kinds[kind].slug,
                        found->detail);
     }

@@ -65,6 +65,7 @@ struct health {
     struct link links[NODE_MEMBERS_MAX];
     uint32_t hung_ms;
     bool is_ready;
+    uint64_t pardons; /* how often an operator has cleared the alarm */
 
     struct node_verdict verdict;
     uint64_t probation_ms; /* 0: the node has always been well */
@@ -161,11 +162,13 @@ static struct link *link_to(const struct node *node, node_id id)
 
 /* One outage is no reason to distrust a peer: it costs as much as a crash. So a late answer counts only for the upper
  * bound. But it fills the lower bound too if outages repeat, however few of the samples they are. */
-static void record_answer(struct link *link, uint64_t now_ms)
+static void record_answer(struct link *link, uint64_t answered_ms, uint64_t now_ms)
 {
-    uint16_t took_ms = clamp_delay(now_ms - link->asked_ms);
+    /* A single ping gets lost whenever a connection is made anew. That is no delay. */
+    bool is_outage = now_ms - link->asked_ms >= OUTAGE_MS;
+    uint16_t took_ms = clamp_delay(now_ms - (is_outage ? link->asked_ms : answered_ms));
     unsigned weight = took_ms >= LATE_MS ? AT_MOST_RANK : 1;
-    if (took_ms >= OUTAGE_MS) {
+    if (is_outage) {
         if (link->outage_ms != 0 && link->asked_ms - link->outage_ms < OUTAGE_MEMORY_MS)
             weight = AT_LEAST_RANK;
         link->outage_ms = now_ms;
@@ -297,7 +300,7 @@ void health_send(struct node *node, node_id to, struct frame_clock *clock)
     const struct health *health = node->health;
     const struct store_identity *identity = store_identity(node->store);
     struct frame_health *report = &clock->health;
-    report->process = identity->incarnation + identity->boot;
+    report->process = identity->incarnation + identity->boot + (health->pardons << 32);
     report->fitness = own_fitness(node);
     report->is_serving = health->is_ready && !node->has_begun_drain && !is_slow(node);
     report->syncs_ms = disk_bounds(&health->syncs).at_most_ms;
@@ -306,9 +309,11 @@ void health_send(struct node *node, node_id to, struct frame_clock *clock)
     static_assert((int)FRAME_LINKS_MAX >= (int)NODE_MEMBERS_MAX, "a report has room for all peers");
     uint64_t now_ms = boot_now(node);
     for (uint32_t i = 0; i < node->peers_count; i++) {
-        node_id id = node->peers[i].member.id;
-        if (id != node->options.id)
-            report->links[report->links_count++] = (struct frame_link){id, ping_bounds(link_to(node, id), now_ms)};
+        if (is_self(node, &node->peers[i]))
+            continue;
+        const struct link *link = link_to(node, node->peers[i].member.id);
+        report->links[report->links_count++] =
+            (struct frame_link){link->peer, ping_bounds(link, now_ms), link->distance_ms};
     }
 
     struct link *link = link_to(node, to);
@@ -320,14 +325,15 @@ void health_receive(struct node *node, node_id from, const struct frame_clock *c
 {
     struct link *link = link_to(node, from);
 
-    /* The peer has started again. The time for which it was down is no fault of the new process. */
+    /* The peer has begun anew. The time for which it was down is no fault of the new process. */
     if (!link->has_report || link->report.process != clock->health.process)
         *link = (struct link){.peer = from, .distance_ms = link->distance_ms};
     link->has_report = true;
     link->report = clock->health;
 
-    if (link->asked_ms != 0 && clock->answered_ms >= link->asked_ms)
-        record_answer(link, boot_now(node));
+    uint64_t now_ms = boot_now(node);
+    if (link->asked_ms != 0 && clock->answered_ms >= link->asked_ms && clock->answered_ms <= now_ms)
+        record_answer(link, clock->answered_ms, now_ms);
 }
 
 /* ---- the verdict ------------------------------------------------------------------------------ */
@@ -408,10 +414,23 @@ static void announce(struct node *node, bool has_changed, bool is_on_probation)
     }
 }
 
+/* An operator who has repaired the node clears its alarm. The node then begins anew, as after a start: it forgets its
+ * samples and relapses, and makes its peers forget their pings to it. */
+static void pardon_if_cleared(struct node *node)
+{
+    struct health *health = node->health;
+    bool had_alarm = fitness_of(health->verdict.cause) >= FITNESS_SLOW;
+    if (!had_alarm || alarm_is_raised(node, NODE_ALARM_DEGRADED))
+        return;
+
+    *health = (struct health){.hung_ms = health->hung_ms, .is_ready = health->is_ready, .pardons = health->pardons + 1};
+}
+
 /* Returns whether this node's fitness has changed. */
 static bool renew_verdict(struct node *node)
 {
     enum fitness before = fitness_of(node->health->verdict.cause);
+    pardon_if_cleared(node);
     struct node_verdict reached = judge(node);
     update_verdict(node, &reached);
 

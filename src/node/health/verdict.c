@@ -45,12 +45,12 @@ static uint16_t time_to_majority(const struct observations *seen, uint16_t *ping
 }
 
 /* Returns what the sender of `report` knows of its pings to a node. */
-static struct frame_delay pings_to(const struct frame_health *report, node_id id)
+static struct frame_link link_in(const struct frame_health *report, node_id id)
 {
     for (uint32_t i = 0; i < report->links_count; i++)
         if (report->links[i].to == id)
-            return report->links[i].pings;
-    return (struct frame_delay){.at_most_ms = FRAME_DELAY_MAX_MS};
+            return report->links[i];
+    return (struct frame_link){.pings.at_most_ms = FRAME_DELAY_MAX_MS, .distance_ms = FRAME_DELAY_MAX_MS};
 }
 
 /* ---- a slow node ------------------------------------------------------------------------------ */
@@ -62,7 +62,7 @@ static struct cost own_cost(const struct observations *seen)
     uint32_t count = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++)
         if (seen->peers[i].report != NULL)
-            pings_ms[count++] = pings_to(seen->peers[i].report, seen->self).at_least_ms;
+            pings_ms[count++] = link_in(seen->peers[i].report, seen->self).pings.at_least_ms;
     return (struct cost){seen->syncs.at_least_ms, seen->reads.at_least_ms, time_to_majority(seen, pings_ms, count)};
 }
 
@@ -92,12 +92,17 @@ static bool find_majority_cost(const struct observations *seen, struct cost *ret
     return true;
 }
 
-/* Returns the part of the pings that this node's place explains: the time in which it has reached a majority at best. */
+/* Returns the part of the pings that this node's place explains: the time in which it has reached a majority at best.
+ * Both ends of a link remember that, so a restart does not turn a sick node into a far one. */
 static uint32_t distance_of(const struct observations *seen)
 {
     uint16_t distances_ms[NODE_MEMBERS_MAX];
-    for (uint32_t i = 0; i < seen->peers_count; i++)
-        distances_ms[i] = seen->peers[i].distance_ms;
+    for (uint32_t i = 0; i < seen->peers_count; i++) {
+        const struct observed_peer *peer = &seen->peers[i];
+        distances_ms[i] = peer->distance_ms;
+        if (peer->report != NULL)
+            distances_ms[i] = MIN(distances_ms[i], link_in(peer->report, seen->self).distance_ms);
+    }
     return seen->has_zone ? time_to_majority(seen, distances_ms, seen->peers_count) : 0;
 }
 
@@ -149,7 +154,7 @@ static struct node_verdict judge_links(const struct observations *seen)
             if (third->report == NULL)
                 continue;
 
-            uint32_t detour_ms = third->pings.at_most_ms + pings_to(third->report, peer->id).at_most_ms;
+            uint32_t detour_ms = third->pings.at_most_ms + link_in(third->report, peer->id).pings.at_most_ms;
             if (is_much_longer(peer->pings.at_least_ms, detour_ms)) {
                 return (struct node_verdict){.cause = peer->report == NULL ? NODE_CUT_LINK : NODE_SLOW_LINK,
                                              .own_ms = peer->pings.at_least_ms,

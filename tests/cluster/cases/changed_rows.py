@@ -11,6 +11,7 @@ from tests.lib import rows
 from tests.lib.behind import SNAP, Behind
 from tests.lib.client import answered, channel_path
 from tests.lib.context import PATIENCE, expect, seconds_until, wait_until
+from tests.lib.daemon import SLOW_ALARMS
 
 from .check import check_all
 
@@ -122,7 +123,7 @@ class Planted:
 
     def alarms(self):
         # the machine may be slow
-        return [alarm for node in self.cluster.nodes for alarm in node.alarms() if alarm["kind"] != "slow_disk"]
+        return [alarm for node in self.cluster.nodes for alarm in node.alarms() if alarm["kind"] not in SLOW_ALARMS]
 
     def clear(self):
         for alarm in self.alarms():

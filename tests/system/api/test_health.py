@@ -8,6 +8,7 @@ import pathlib
 import re
 
 from tests.lib import Daemon, check, equal, wait_job, wait_until
+from tests.lib.daemon import SLOW_ALARMS
 
 from .lib import Client
 from .test_reload import Reloaded
@@ -192,8 +193,7 @@ def test_metrics_latency(_daemon):
 
 
 def alarms_of(client):
-    """Without slow_disk, because the machine may be slow."""
-    return [one for one in client.get("/v1/alarms", expect=200).json["alarms"] if one["kind"] != "slow_disk"]
+    return [one for one in client.get("/v1/alarms", expect=200).json["alarms"] if one["kind"] not in SLOW_ALARMS]
 
 
 def test_alarms(daemon):

@@ -258,3 +258,40 @@ tests:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 14m
         exp_samples: []
+
+  - name: a degraded node has one alert, which says why
+    interval: 15s
+    input_series:
+      - series: 'lethe_alarms{job="lethe",instance="a",kind="degraded"}'
+        values: '1x80'
+      - series: 'lethe_degraded_seconds{job="lethe",instance="a",cause="syncs"}'
+        values: '0.48x80'
+      - series: 'lethe_degraded_seconds{job="lethe",instance="a",cause="pings"}'
+        values: '0x80'
+      - series: 'lethe_degraded_others_seconds{job="lethe",instance="a"}'
+        values: '0.002x80'
+      - series: 'lethe_fsync_seconds_bucket{instance="a",le="0.262144"}'
+        values: '0x80'
+      - series: 'lethe_fsync_seconds_bucket{instance="a",le="0.524288"}'
+        values: '0+100x80'
+      - series: 'lethe_fsync_seconds_bucket{instance="a",le="+Inf"}'
+        values: '0+100x80'
+      - series: 'lethe_slots_at_risk{job="lethe",instance="b"}'
+        values: '3x80'
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="LetheNodeDegraded"}', value: 1}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: LetheNodeDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lethe, instance: a, kind: degraded}
+            exp_annotations:
+              summary: "a is degraded: syncs take 480ms, 2ms on the others"
+              description: "Other nodes have taken over its leaderships where they can. 'lethectl status' has the details."
+              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodedegraded

@@ -77,6 +77,10 @@ class Auditor:
     def check_alerts(self, wanted=(), allowed=()):
         """The night has made work due at once. So an alert is false only if its condition lasts."""
 
+        if self.life.faults.is_recent:
+            self.life.faults.is_recent = False
+            self.life.faults.end_probations()
+
         def are_true():
             self.life.look()
             for tenant in self.life.tenants:

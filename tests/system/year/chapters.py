@@ -8,11 +8,12 @@ import ssl
 from tests.lib import BUILD, NEXT, PATIENCE, check, equal, free_port, wait_until
 from tests.lib.guides import YOURS, blocks_of
 
-from .model import HOUR, marks_in
+from .model import HOUR, LIMIT_S, marks_in
 
 MEMBERS = "db1.example.org:11110, db2.example.org:11110, db3.example.org:11110"  # as in install.md
 SERVERS = "https://db1.example.org:5001,https://db2.example.org:5001,https://db3.example.org:5001"
 IN_ORDERS = "# on your machine\ncd ~/orders\n"  # for a reader who begins in the middle of a guide
+TRUST_S = 90  # until a node is trusted after its first lasting fault
 GUIDE_TOKENS = "read@2/room-,write@2/room-"
 
 
@@ -219,6 +220,33 @@ def absence(life):
     with life.day("the node returns"):
         node.turn_on()
         life.wait_healthy()
+
+
+def sick_node(life):
+    """The network of a node is slow for days. One alert says so, and the others lead until it is repaired."""
+    site, node = life.site, life.random.choice(life.site.nodes)
+    others = [other for other in site.nodes if other is not node]
+    member = node.member_id()
+
+    def count_leaders():
+        life.look()
+        slots = others[0].insist("GET", "/v1/slots", expect=200).json["slots"]
+        return sum(slot["leader"] == member for slot in slots)
+
+    with life.day("a node falls sick"):
+        life.faults.end_probations()
+        life.faults.is_recent = False
+        site.proxy.split([node.id], [other.id for other in others], delay=0.3)
+        wait_until(lambda: count_leaders() == 0 and not node.is_ready("/readyz"), LIMIT_S, "it withdraws", 0.5)
+    for _ in range(2):
+        life.ordinary_day()
+
+    life.auditor.check_alerts(wanted=["LetheNodeDegraded"])
+    status = site.tool("lethectl", "status", may_fail=True)[1]
+    check(f"node {member}: pings take" in status, status)
+    with life.day("the node is repaired"):
+        site.proxy.heal()
+        wait_until(lambda: node.is_ready("/readyz"), TRUST_S, "it is trusted again", 0.5)
 
 
 def read_an_old_backup(life):

@@ -24,6 +24,7 @@ class Faults:
             self.upkeep,
         ]
         self.deck = None
+        self.is_recent = False  # a fault since the last audit may have left a node on probation
 
     def add_disk_faults(self):
         """Raises Skip where strace cannot attach."""
@@ -35,7 +36,14 @@ class Faults:
         fault = self.deck.pop()
         with self.life.day(fault.__name__.replace("_", " ")):
             fault()
+            self.is_recent = True
             self.life.wait_healthy()
+
+    def end_probations(self):
+        """Days pass faster here than the probation of a degraded node, so the operator ends that."""
+        for node in self.site.nodes:
+            if node.is_running():
+                self.site.tool("lethectl", "alarm", "clear", f"{node.member_id()}-degraded", may_fail=True)
 
     def any_node(self):
         return self.random.choice(self.site.nodes)

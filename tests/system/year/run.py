@@ -16,6 +16,7 @@ import threading
 import time
 
 from tests.lib import BUILD, NEXT, Failure, Runner, Skip, check, run, tests_in, wait_until
+from tests.lib.daemon import SLOW_ALARMS
 from tests.lib.guides import YOURS, cron_commands
 from tests.lib.preload import Clocks, asan_options
 from tests.lib.programs import CLIENT_PYTHON
@@ -33,7 +34,7 @@ LIBRARY = os.path.join(BUILD, "tools", "year.so")
 AUDIT_DAYS, FAULT_DAYS = 7, 8
 RENEWAL_DAYS = 300  # of the TLS certificates
 # A step of the clocks makes them unconfirmed for a moment, and the disk of the test can really be slow.
-PASSING_ALARMS = ("clock_unconfirmed", "slow_disk")
+PASSING_ALARMS = ("clock_unconfirmed", *SLOW_ALARMS)
 LOG_LINES_MAX = 20  # of a node on an ordinary day, beside its audit log
 MUST_HAPPEN = (
     *STEPS,
@@ -194,7 +195,7 @@ class Life:
     def wait_healthy(self):
         def is_healthy():
             self.look()
-            return all(node.is_ready("/readyz") for node in self.site.nodes)
+            return all(node.is_ready("/readyz?exclude=degraded") for node in self.site.nodes)
 
         wait_until(is_healthy, LIMIT_S, "all nodes are ready", 0.2)
 
@@ -220,7 +221,7 @@ class Life:
         """Returns [(day, chapter)]. A whole year has its chapters early, so that db1 then runs long enough for a leak
         to show. Only a rotation can come before the cluster has three nodes."""
         later = [chapters.lose_a_volume, chapters.upgrade, chapters.restore, chapters.absence, chapters.wrong_delete]
-        later += [chapters.read_an_old_backup, chapters.restore_on_one_node]
+        later += [chapters.read_an_old_backup, chapters.restore_on_one_node, chapters.sick_node]
         later += [chapters.grow_to_five_and_back] * (self.days >= WHOLE_DAYS)
         order = [chapters.grow_from_one, *self.random.sample(later, len(later))]
         order.insert(self.random.randrange(len(order) + 1), chapters.rotate_secrets)

@@ -15,6 +15,7 @@ Suite *suite_member_requests(void);
 Suite *suite_time(void);
 Suite *suite_last_backup(void);
 Suite *suite_space(void);
+Suite *suite_verdict(void);
 Suite *suite_query(void);
 Suite *suite_tune(void);
 Suite *suite_attest(void);
@@ -24,4 +25,4 @@ Suite *suite_erasure(void);
 
 UNIT_MAIN(suite_tail, suite_single, suite_limits, suite_three, suite_catchup, suite_check, suite_handover,
           suite_retention, suite_place, suite_member, suite_member_requests, suite_time, suite_last_backup, suite_space,
-          suite_query, suite_tune, suite_attest, suite_real, suite_delete_job, suite_erasure)
+          suite_verdict, suite_query, suite_tune, suite_attest, suite_real, suite_delete_job, suite_erasure)

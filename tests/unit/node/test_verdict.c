@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The rule for degraded nodes, on measurements that the tests make up. tests/sim/scenarios/health has whole clusters. */
+#include "base/rng.h"
+#include "node/health/verdict.h"
+#include "unit.h"
+
+Suite *suite_verdict(void);
+
+enum { NODES_MAX = 9 };
+
+/* What the nodes 1 to `count` have measured. Both bounds of each delay are equal. */
+struct measured {
+    uint32_t count;
+    uint16_t syncs_ms[NODES_MAX + 1], pings_ms[NODES_MAX + 1][NODES_MAX + 1];
+    bool is_down[NODES_MAX + 1];
+};
+
+static struct frame_delay ping_of(const struct measured *measured, node_id from, node_id to)
+{
+    uint16_t ms = measured->is_down[to] ? FRAME_DELAY_MAX_MS : measured->pings_ms[MIN(from, to)][MAX(from, to)];
+    return (struct frame_delay){ms, ms};
+}
+
+static struct node_verdict verdict_at(const struct measured *measured, node_id self)
+{
+    struct frame_health reports[NODES_MAX + 1] = {0};
+    struct observations seen = {.self = self, .syncs = {measured->syncs_ms[self], measured->syncs_ms[self]}};
+    for (node_id id = 1; id <= measured->count; id++) {
+        reports[id].syncs_ms = measured->syncs_ms[id];
+        for (node_id to = 1; to <= measured->count; to++)
+            if (to != id)
+                reports[id].links[reports[id].links_count++] = (struct frame_link){to, ping_of(measured, id, to), 0};
+
+        struct frame_delay pings = ping_of(measured, self, id);
+        bool answers = pings.at_least_ms != FRAME_DELAY_MAX_MS;
+        if (id != self)
+            seen.peers[seen.peers_count++] = (struct observed_peer){id, pings, 0, answers ? &reports[id] : NULL};
+    }
+    return verdict_of(&seen);
+}
+
+static void assert_reason(const struct measured *measured, node_id self, const char *expected)
+{
+    char text[NODE_NOTICE_MAX_BYTES] = "well";
+    struct node_verdict verdict = verdict_at(measured, self);
+    if (verdict.cause != NODE_WELL)
+        verdict_describe(&verdict, text, sizeof(text));
+    ck_assert_str_eq(text, expected);
+}
+
+START_TEST(a_slow_disk_is_named_with_both_times)
+{
+    struct measured measured = {.count = 3, .syncs_ms = {0, 480, 2, 1}};
+    assert_reason(&measured, 1, "syncs take 480 ms, 2 ms on the others");
+    assert_reason(&measured, 2, "well");
+}
+END_TEST
+
+START_TEST(a_difference_that_no_user_notices_is_no_fault)
+{
+    /* Many times as long, but only a few milliseconds */
+    assert_reason(&(struct measured){.count = 3, .syncs_ms = {0, 20, 1, 1}}, 1, "well");
+
+    /* Many milliseconds, but little beside the distance between the nodes */
+    struct measured spread = {.count = 3, .syncs_ms = {0, 60, 1, 1}, .pings_ms = {[1] = {0, 0, 80, 80}, [2][3] = 80}};
+    assert_reason(&spread, 1, "well");
+}
+END_TEST
+
+START_TEST(a_bad_link_is_blamed_on_both_ends)
+{
+    struct measured measured = {.count = 3, .pings_ms = {[1][2] = 300}};
+    assert_reason(&measured, 1, "pings to node 2 take 300 ms, 1 ms by way of node 3");
+    assert_reason(&measured, 3, "well");
+
+    measured.pings_ms[1][2] = FRAME_DELAY_MAX_MS;
+    assert_reason(&measured, 2, "it does not reach node 1, although node 3 reaches both");
+}
+END_TEST
+
+START_TEST(slow_links_of_one_node_are_blamed_on_that_node_alone)
+{
+    struct measured measured = {.count = 5, .pings_ms = {[1] = {0, 0, 200, 200, 200, 200}}, .is_down = {[5] = true}};
+    assert_reason(&measured, 1, "pings take 200 ms, 1 ms between the others");
+    assert_reason(&measured, 2, "well");
+}
+END_TEST
+
+START_TEST(only_a_minority_is_slow)
+{
+    struct rng rng = rng_of(1);
+    uint32_t most = 0;
+    for (int round = 0; round < 2000; round++) {
+        struct measured measured = {.count = (uint32_t)rng_between(&rng, 1, NODES_MAX)};
+        for (node_id id = 1; id <= measured.count; id++) {
+            measured.syncs_ms[id] = rng_below(&rng, 2) == 0 ? 1 : (uint16_t)rng_below(&rng, 1000);
+            for (node_id to = id + 1; to <= measured.count; to++)
+                measured.pings_ms[id][to] = rng_below(&rng, 3) == 0 ? (uint16_t)rng_below(&rng, 1000) : 0;
+        }
+
+        uint32_t slow = 0;
+        for (node_id id = 1; id <= measured.count; id++) {
+            enum node_cause cause = verdict_at(&measured, id).cause;
+            slow += cause == NODE_SLOW_SYNCS || cause == NODE_SLOW_PINGS;
+        }
+        ck_assert_uint_lt(2 * slow, measured.count);
+        most = MAX(most, slow);
+    }
+    ck_assert_uint_eq(most, NODES_MAX / 2);
+}
+END_TEST
+
+Suite *suite_verdict(void)
+{
+    return UNIT_SUITE("verdict", 60, a_slow_disk_is_named_with_both_times,
+                      a_difference_that_no_user_notices_is_no_fault, a_bad_link_is_blamed_on_both_ends,
+                      slow_links_of_one_node_are_blamed_on_that_node_alone, only_a_minority_is_slow);
+}
