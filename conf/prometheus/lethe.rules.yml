@@ -244,7 +244,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The Raft log of slot {{ $labels.slot }} on {{ $labels.instance }} has {{ $value | humanize1024 }}B"
-          description: "That is over twice cluster.raft_log_retention.max_bytes. Compaction is blocked or too slow."
+          description: "That is over twice cluster.raft_log_retention.max_bytes. A replica receives a copy of the slot, or compaction is blocked."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethelogtoolarge
       - alert: LetheDataDamaged
         expr: lethe_alarms{kind="corrupt"} > 0

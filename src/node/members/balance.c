@@ -183,6 +183,15 @@ static uint32_t capacity_of(const struct node *node, const struct peer *peer)
     return notes->transfer_backoff_ms != 0 ? 1 : UINT32_MAX;
 }
 
+/* Whether this leader is sending a copy of the slot. Another leader would have to begin it again. */
+static bool is_sending_copy(const struct raft_status *status)
+{
+    for (uint32_t i = 0; i < status->peers_count; i++)
+        if (status->peers[i].state == RAFT_PROGRESS_FULL && status->peers[i].active)
+            return true;
+    return false;
+}
+
 /* Adds the peers that could lead the slot at once to its candidates. If the disk of a peer is nearly full, sets its
  * capacity to 0: balance_plan then gives that peer no slot, even where it is a candidate. This node must lead the
  * slot. */
@@ -194,7 +203,7 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     raft_status(group->raft, &status);
 
     /* No transfer should start during another one, or during a change of the Raft configuration. */
-    bool is_busy = status.transferring || status.config_pending;
+    bool is_busy = status.transferring || status.config_pending || is_sending_copy(&status);
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         uint8_t node_index = find_node_index(plan, peer->peer);

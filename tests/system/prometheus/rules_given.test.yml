@@ -189,7 +189,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, slot: "7"}
             exp_annotations:
               summary: "The Raft log of slot 7 on a has 200MiB"
-              description: "That is over twice cluster.raft_log_retention.max_bytes. Compaction is blocked or too slow."
+              description: "That is over twice cluster.raft_log_retention.max_bytes. A replica receives a copy of the slot, or compaction is blocked."
               runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethelogtoolarge
       - eval_time: 65m
         alertname: LetheReplicaLagging
