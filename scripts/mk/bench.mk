@@ -22,6 +22,15 @@ bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Red
 bench-quick: all ## measure Lethe for two minutes, and compare with the stored results
 	$(Q)$(RUN_SUITE).bench.compare --quick $(ARGS)
 
+$(BUILD)/tools/slow-syncs: tests/bench/slow_syncs.c
+	@mkdir -p $(@D)
+	$(say) CC $@
+	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -Wall -Wextra $(filter -Werror,$(WARN)) -pthread -o $@ $<
+
+.PHONY: bench-sick
+bench-sick: all $(BUILD)/tools/slow-syncs ## measure what a slow or badly connected node costs, beside etcd (ARGS=syncs); writes docs/benchmarks.md
+	$(Q)$(RUN_SUITE).bench.sick $(ARGS)
+
 .PHONY: bench-cost bench-growth
 bench-cost: all ## measure CPU time and disk writes for each operation (ARGS=--against=FOLDER compares two builds)
 	$(Q)$(RUN_SUITE).bench.cost $(ARGS)
@@ -60,4 +69,5 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-compare ARGS='--chat --millions 0.02 --rounds 1 $(BRIEF_COMPARISON)'" \
 	    "once: bench-compare ARGS='--erasures --gb 0.06 --parts all --blocked 10 --count 1 $(BRIEF_COMPARISON)'" \
 	    "once: bench-growth ARGS='--quick --seconds 1 --rounds 1 --output $(BRIEF_PAGES)/growth.md'" \
+	    "once: bench-sick ARGS='well killed --nodes 3 --only lethe --seconds 2 --output $(BRIEF_PAGES)/sick.md'" \
 	    "once: bench-limits ARGS='--scale 0.01'"

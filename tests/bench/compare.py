@@ -45,7 +45,7 @@ import tempfile
 
 from tests import lib
 
-from . import chat, erasure_page, erasures
+from . import chat, erasure_page, erasures, sick_page
 from .nodes import Nodes, latency, machine, resident_mib, stat_of
 
 PAGE = os.path.join(lib.ROOT, "docs", "benchmarks.md")
@@ -577,6 +577,7 @@ Each of these commands measures one section, and writes this page anew:
 - `make bench-compare ARGS=--chat`: the comparison with PostgreSQL.
 - `make bench-compare ARGS=--erasures`: the erasures.
 - `make bench-compare`: the comparison with etcd, RabbitMQ, NATS and Redis.
+- `make bench-sick`: the sick node.
 
 To write to another file instead, add `--output FILE` to `ARGS`. All figures are stored in
 `tests/bench/results/benchmarks.json`, and `ARGS=--page` writes the page from them without measuring.
@@ -600,6 +601,9 @@ def write_page(path, report):
         steal = ", ".join(f"{percent:.0f} %" for percent in report["steal_percent"])
         note = f"CPU time used by other virtual machines, per round: {steal}"
         origins += chat.origin_lines("The comparison with etcd, RabbitMQ, NATS and Redis", report, note)
+    if "sick" in report:
+        sections += sick_page.page_lines(report["sick"], os.path.dirname(os.path.abspath(path)))
+        origins += chat.origin_lines("The sick node", report["sick"], f"Versions: {report['sick']['versions']}")
 
     with open(path, "w", encoding="utf8") as file:
         file.write("\n".join(["# Benchmarks", "", INTRODUCTION, *results, *sections, *origins, HOW_TO_REPEAT]))

@@ -8,12 +8,15 @@ warm-up of half as many. The results are medians of the rounds, per operation, s
 CPU time (in total, and by thread from /proc/PID/task/*/schedstat), voluntary context switches (w_x: of a kind of
 thread) and involuntary ones, bytes written to disk, and the rate. CPU time hardly depends on other load, so builds can
 be compared on a busy machine. --against is the bin folder of the other build. --option is passed to lethed.
+
+The work `idle` sends no requests. Its operation is a millisecond of one node.
 """
 import argparse
 import json
 import os
 import statistics
 import sys
+import time
 
 from tests import lib
 
@@ -34,6 +37,7 @@ WORK = {  # name: operations, flags of lethe-bench
     "point-local": (100000, ["point", *READ, "--consistency", "local"]),
     "page": (30000, ["page", *READ, "--limit", "100"]),
 }
+IDLE_SECONDS = 20
 THREADS = {
     "disk": ("lethe-disk",),
     "loop": ("lethe-loop",),
@@ -68,7 +72,20 @@ def used(pids):
     return total
 
 
+def measure_idle(folder, options):
+    with Nodes(*options, program=os.path.join(folder, "lethed")) as cluster:
+        cluster.wait_spread()
+        time.sleep(5)  # the last leaders move
+        before = dict(used(cluster.pids()), disk_kb=cluster.written_kib())
+        time.sleep(IDLE_SECONDS)
+        after = dict(used(cluster.pids()), disk_kb=cluster.written_kib())
+    count = 1000 * IDLE_SECONDS * len(cluster.nodes)
+    return dict.fromkeys(FIGURES, 0) | {figure: (after[figure] - before[figure]) / count for figure in after}
+
+
 def measure(folder, name, options):
+    if name == "idle":
+        return measure_idle(folder, options)
     count, flags = WORK[name]
     os.sync()  # what earlier runs wrote must not be counted
     with Nodes(*options, program=os.path.join(folder, "lethed")) as cluster:

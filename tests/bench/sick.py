@@ -1,0 +1,292 @@
+# SPDX-License-Identifier: Apache-2.0
+"""bench-sick: measures what a slow, stuttering or badly connected node costs the clients of a cluster.
+
+    python3 -m tests.bench.sick [CASE ...] [--nodes 3,5] [--only lethe,etcd] [--against LETHED] [--jobs N]
+                                [--seconds N] [--logs FOLDER] [--output FILE]
+
+Each case gets a new cluster with the default options, behind HAProxy as in docs/guides/proxy.md, and a steady load
+that repeats no request. A CASE is the beginning of a name below. `killed` is added where a target depends on it.
+
+{cases}
+
+A case takes a little over a minute, and all take about a quarter of an hour. Prints each target, and exits with 1 if
+one is missed. A run of all cases writes its section of docs/benchmarks.md; others write a page only with --output.
+`scripts/install-deps test-all bench` installs HAProxy and etcd. For CPU time, see bench-cost.
+"""
+import argparse
+import asyncio
+import collections
+import concurrent.futures
+import contextlib
+import dataclasses
+import itertools
+import math
+import os
+import shutil
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+from tests import lib
+
+from . import compare, sick_page
+from .nodes import machine
+from .sick_systems import CLIENTS, RATE, TIMEOUT, Etcd, Lethe, Load
+
+SICK = 1  # the id of the node with the fault
+SECONDS_BEFORE = 5  # of load before the fault
+SECONDS = 54  # of the fault
+SETTLED_PART = 30 / SECONDS  # of the fault, after which the cluster must have got over it
+
+
+# ---- the faults: each gets the system and the time at which the case ends ------------------------
+def kill(system, _end):
+    system.process(SICK).kill()
+
+
+def slow_syncs(seconds):
+    return lambda system, _end: system.delay_syncs(SICK, seconds)
+
+
+def slow_links(round_trip):
+    return lambda system, _end: system.delay_links(round_trip)
+
+
+def freezes(frozen, running):
+    def fault(system, end):
+        while time.monotonic() < end:
+            system.freeze(SICK, frozen)
+            time.sleep(max(0, min(running, end - time.monotonic())))
+
+    return fault
+
+
+def slow_syncs_and_kill(system, end):
+    system.delay_syncs(SICK, 0.2)
+    time.sleep(0.4 * (end - time.monotonic()))
+    system.process(SICK + 1).kill()
+
+
+def all_syncs_slow(system, _end):
+    for node_id in system.ids:
+        system.delay_syncs(node_id, 0.2)
+
+
+def overload(system, end):
+    system.cluster.load("single", "-c", 4096, "-d", f"{math.ceil(end - time.monotonic())}s")
+
+
+def purge_and_backup(system, end):
+    system.cluster.load("batch", "-c", 4, "-n", 1000, "--prefix", "old-")
+    for number in itertools.count():
+        system.ctl("send", "2/room-0", "hello", "--from-uid", f"user-{number}")
+        system.ctl("erase", f"user-{number}", "--yes", "--file", f"{number}.json")
+        system.ctl("backup", "--file", f"{number}.backup")
+        if time.monotonic() + 10 > end:
+            return
+        time.sleep(10)
+
+
+def rolling_restart(system, _end):
+    for node in system.cluster.nodes:
+        node.wait_ready(path="/readyz?maintenance=1")
+        lib.equal(node.stop(), 0, "the exit code")
+        node.start(system.wrapper(node.id)).wait_ready(path="/readyz")
+        time.sleep(3)
+
+
+def links_of_sick(ids):
+    return [(other, SICK) for other in (CLIENTS, *ids) if other != SICK]
+
+
+@dataclasses.dataclass
+class Case:
+    title: str
+    target: str | None  # see sick_page.verdict
+    fault: Callable
+    links: Callable = lambda _ids: []  # from the ids of the nodes to the links that the fault changes
+    has_etcd: bool = True
+    is_heavy: bool = False  # it would disturb other cases, so it runs alone
+    moves_allowed: int = 1  # of one slot, for the target "calm"
+
+
+def calm(title, fault, **more):
+    return Case(title, "calm", fault, has_etcd=False, **more)
+
+
+CASES = {
+    "well": Case("no fault", None, lambda _system, _end: None),
+    "killed": Case("killed", None, kill),
+    **{f"syncs-{ms}ms": Case(f"syncs take {ms:,} ms", "fast", slow_syncs(ms / 1000)) for ms in (50, 200, 1000)},
+    **{
+        f"trips-{ms}ms": Case(f"round trips take {ms} ms", "fast", slow_links(ms / 1000), links_of_sick)
+        for ms in (100, 600)
+    },
+    "processor": Case("runs for 10 ms of every 100", "fast", freezes(0.09, 0.01)),
+    "freezes": Case("freezes for 4 s of every 12", "fast", freezes(4, 8)),
+    "cut": Case(
+        "cannot reach one other node",
+        "fast",
+        lambda system, _end: system.cut_links(),
+        lambda _ids: [(SICK, SICK + 1)],
+        has_etcd=False,
+    ),
+    "then-killed": Case("syncs take 200 ms, then another node is killed", "serves", slow_syncs_and_kill),
+    "all-slow": calm("all syncs take 200 ms", all_syncs_slow),
+    "all-far": calm("80 ms between all nodes", slow_links(0.08), links=lambda ids: itertools.combinations(ids, 2)),
+    "overload": calm("4,096 more clients", overload, is_heavy=True),
+    "purge-backup": calm("purges and backups", purge_and_backup),
+    # Each of the three replicas of a slot may hand it over, and get it back.
+    "restart": calm("a rolling restart", rolling_restart, moves_allowed=6),
+}
+
+
+# ---- one run -------------------------------------------------------------------------------------
+def watch_leaders(system, is_over):
+    """Returns (time, the leader of each slot) for about every second."""
+    seen = []
+    while not is_over.wait(1):
+        with contextlib.suppress(lib.Failure, *lib.NO_REPLY):  # the node restarts, or is overloaded
+            seen.append((time.monotonic(), system.leaders()))
+    lib.check(seen, "no node has named the leaders")
+    return seen
+
+
+def leader_figures(seen, begin):
+    moves = []
+    for leaders in zip(*(leaders for _, leaders in seen)):
+        moves.append(sum(a != b for a, b in itertools.pairwise(filter(None, leaders))))
+    led_at = [at for at, leaders in seen if SICK in leaders]
+    has_left = led_at and led_at[-1] < seen[-1][0]
+    return {"moves": sum(moves), "most_moves": max(moves), "led_s": round(led_at[-1] - begin + 1) if has_left else None}
+
+
+def p90_ms(times):
+    """A failed request counts as one that took the whole timeout."""
+    ordered = sorted(TIMEOUT if one is None else one for one in times)
+    return round(1000 * ordered[len(ordered) * 9 // 10], 1)
+
+
+def request_figures(results, begin, counted_from):
+    seconds = collections.defaultdict(list)
+    for planned, took in sorted(results, key=lambda result: result[0]):
+        seconds[math.floor(planned - begin + 0.5 / RATE)].append(took)
+    counted = [took for planned, took in results if planned >= begin + counted_from]
+    return {
+        "requests": len(counted),
+        "failed": counted.count(None),
+        "p90_ms": p90_ms(counted),
+        "p90_ms_by_second": " ".join(str(p90_ms(times)) for times in seconds.values()),
+        "failed_by_second": " ".join(str(times.count(None)) for times in seconds.values()),
+    }
+
+
+def measure(name, build, count, options):
+    case, is_over = CASES[name], threading.Event()
+    with (Etcd if build == "etcd" else Lethe)(count, case.links(range(1, count + 1))) as system:
+        if options.logs:
+            system.callback(system.save_logs, os.path.join(options.logs, f"{name}-{build}-{count}"))
+        system.start({"lethe": lib.LETHED, "other": options.against, "etcd": "etcd"}[build])
+        load, begin = Load(system), time.monotonic() + SECONDS_BEFORE
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            loading = threads.submit(asyncio.run, load.run(begin - SECONDS_BEFORE, is_over.is_set))
+            watching = threads.submit(watch_leaders, system, is_over)
+            try:
+                time.sleep(SECONDS_BEFORE)
+                case.fault(system, begin + options.seconds)
+                time.sleep(max(0, begin + options.seconds - time.monotonic()))
+            finally:
+                is_over.set()
+        loading.result()
+    counted_from = 0 if case.target == "calm" else SETTLED_PART * options.seconds
+    return {**request_figures(load.results, begin, counted_from), **leader_figures(watching.result(), begin)}
+
+
+# ---- all runs ------------------------------------------------------------------------------------
+def runs_of(names, options):
+    """Yields (case, build, number of nodes). A run of all cases needs the other build only for the targets."""
+    for name, count in itertools.product(names, options.nodes):
+        if "lethe" in options.only:
+            yield name, "lethe", count
+        if options.against and (options.cases or CASES[name].target == "calm"):
+            yield name, "other", count
+        if "etcd" in options.only and CASES[name].has_etcd and count == options.nodes[0]:
+            yield name, "etcd", count
+
+
+def measure_all(runs, jobs, options):
+    """Yields the figures of each run. One that breaks does not end the others."""
+    with concurrent.futures.ProcessPoolExecutor(jobs) as pool:
+        futures = {pool.submit(measure, *run, options): run for run in runs}
+        for future in concurrent.futures.as_completed(futures):
+            run = dict(zip(("case", "build", "nodes"), futures[future]))
+            if error := future.exception():
+                print(f"BROKEN {run}: {error!r}", *getattr(error, "__notes__", ()), sep="\n", flush=True)
+                continue
+            run.update(future.result())
+            print(sick_page.progress_line(run), flush=True)
+            yield run
+
+
+def parse_options():
+    cases = "\n".join(f"    {name:14}{case.title}" for name, case in CASES.items())
+    parser = argparse.ArgumentParser(
+        description=__doc__.format(cases=cases), formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("cases", nargs="*", metavar="CASE")
+    parser.add_argument("--nodes", default="3,5", type=lambda text: [int(word) for word in text.split(",")])
+    parser.add_argument("--only", default="lethe,etcd", type=lambda text: text.split(","))
+    parser.add_argument("--against", type=os.path.abspath, help="the lethed of another build, to compare with")
+    parser.add_argument("--jobs", type=int, default=4 * os.cpu_count(), help="cases at once (default: 4 for each core)")
+    parser.add_argument("--seconds", type=int, default=SECONDS, help=f"length of a fault (default: {SECONDS})")
+    parser.add_argument("--logs", help="keep the logs of the nodes and of the proxy in this folder")
+    parser.add_argument("--output", help="the page to write")
+    options = parser.parse_args()
+    for word in options.cases:
+        if not any(name.startswith(word) for name in CASES):
+            parser.error(f"no case begins with '{word}'")
+    for program in ("haproxy", *{"etcd"}.intersection(options.only)):
+        if shutil.which(program) is None:
+            parser.error(f"{program} is not installed: run scripts/install-deps test-all bench")
+    return options
+
+
+def main():
+    os.environ["PATH"] += ":/usr/sbin:/sbin"  # not in the path of ordinary users
+    options = parse_options()
+    names = [name for name in CASES if name.startswith(tuple(options.cases or [""]))]
+    if "killed" not in names and any(CASES[name].target == "fast" for name in names):
+        names.insert(0, "killed")
+    planned = list(runs_of(names, options))
+    runs = list(measure_all([run for run in planned if not CASES[run[0]].is_heavy], options.jobs, options))
+    runs += measure_all([run for run in planned if CASES[run[0]].is_heavy], 1, options)
+
+    programs = [lib.LETHED, *{"etcd"}.intersection(options.only)]
+    report = {
+        "machine": machine(),
+        "command": "python3 -m tests.bench.sick" + " --against LETHED" * bool(options.against),
+        "versions": ", ".join(compare.version_of([program, "--version"]) for program in programs),
+        "rate": RATE,
+        "timeout_s": TIMEOUT,
+        "seconds_before": SECONDS_BEFORE,
+        "seconds": options.seconds,
+        "settled_s": round(SETTLED_PART * options.seconds),
+        "cases": [
+            {"name": name, "title": case.title, "target": case.target, "moves_allowed": case.moves_allowed}
+            for name, case in CASES.items()
+            if name in names
+        ],
+        "runs": sorted(runs, key=lambda run: (run["case"], run["build"], run["nodes"])),
+    }
+    print("", *sick_page.target_lines(report), sep="\n")
+    if len(runs) < len(planned):
+        return 1
+    is_whole = (options.cases, options.nodes, options.seconds) == ([], [3, 5], SECONDS) and len(options.only) == 2
+    if options.output or is_whole:
+        compare.save(options.output or compare.PAGE, {"sick": report})
+    return int(any(sick_page.verdict(report, run)[1] is False for run in runs))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
