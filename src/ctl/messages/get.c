@@ -325,10 +325,15 @@ static int write_output(struct ctl *ctl, struct get_output *output)
 
     /* channel_last_seq is 0 if the channel has never had a message. It also stays 0 for `get CHANNEL SEQ`, which
      * fetches no page. */
-    if (!ctl->is_json && output->channel_last_seq != 0)
-        buf_printf(&out, "%s shown; the channel has seq %" PRIu64 " to %" PRIu64 "%s\n",
-                   client_plural(output->message_count, "message").text, output->channel_first_seq,
-                   output->channel_last_seq, output->has_more ? "; for more, use --limit or export" : "");
+    if (!ctl->is_json && output->channel_last_seq != 0) {
+        buf_printf(&out, "%s shown; ", client_plural(output->message_count, "message").text);
+        if (output->channel_first_seq == 0)
+            buf_printf(&out, "the channel is empty, and its last seq is %" PRIu64, output->channel_last_seq);
+        else
+            buf_printf(&out, "the channel has seq %" PRIu64 " to %" PRIu64, output->channel_first_seq,
+                       output->channel_last_seq);
+        buf_append_string(&out, output->has_more ? "; for more, use --limit or export\n" : "\n");
+    }
 
     int code = ctl_write_and_free(&out);
     buf_done(&json);

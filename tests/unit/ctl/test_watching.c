@@ -189,6 +189,15 @@ START_TEST(test_get_continues)
 }
 END_TEST
 
+START_TEST(test_get_of_an_emptied_channel)
+{
+    struct probe probe = {
+        .rows = {{"GET /v1/channels/2/a/messages", "{\"messages\":[],\"first_seq\":0,\"last_seq\":1000001}"}}};
+    ck_assert_int_eq(PROBE(&probe, "get", "2/a"), CTL_OK);
+    ck_assert_ptr_nonnull(strstr(probe.out, "0 messages shown; the channel is empty, and its last seq is 1000001\n"));
+}
+END_TEST
+
 START_TEST(test_tail)
 {
     const char *page = "{\"messages\":[{\"message_seq\":2,\"timestamp\":1,\"from_uid\":\"v\",\"payload\":\"ho\","
@@ -272,6 +281,6 @@ END_TEST
 Suite *suite_watching(void)
 {
     return UNIT_SUITE("watching", 60, test_status, test_status_shows_an_open_upgrade, test_watch, test_get,
-                      test_get_continues, test_tail, test_tail_streams, test_changes_leave_a_server_that_lacks_slots,
-                      test_exit_when_healthy);
+                      test_get_continues, test_get_of_an_emptied_channel, test_tail, test_tail_streams,
+                      test_changes_leave_a_server_that_lacks_slots, test_exit_when_healthy);
 }
