@@ -4,6 +4,7 @@
 #include "client/client.h"
 
 #include "base/alloc.h"
+#include "sys/clock.h"
 #include "text/jtree.h"
 
 #include <curl/curl.h>
@@ -14,15 +15,26 @@
 enum {
     CONNECT_TIMEOUT_MS = 3000,
     TIMEOUT_MS = 30000,
+    PROBE_TIMEOUT_MS = 1000,
+    HEALTH_KNOWN_MS = 5000,     /* how long a reply or a probe tells how a server is */
     SILENCE_MAX_S = 45,         /* a stream fails after this time without data; servers send an event every 15 s */
     GATEWAY_RETRIES = 2,        /* how often a request is repeated after a 502, if that is harmless */
     SHOWN_BODY_MAX_BYTES = 200, /* of an error reply that is not JSON */
     BODY_MAX_BYTES = 256 * 1024 * 1024
 };
 
+/* How a server is. Servers are tried in this order. */
+enum health { HEALTH_WELL, HEALTH_DEGRADED, HEALTH_SILENT, HEALTH_COUNT };
+
+struct known_health {
+    enum health health;
+    uint64_t until_ms; /* after this time, the server must be probed again */
+};
+
 struct client {
     CURL *curl;                        /* owned */
     char *servers[CLIENT_SERVERS_MAX]; /* owned */
+    struct known_health known[CLIENT_SERVERS_MAX];
     size_t servers_count;
     size_t preferred_server; /* index of the server to try first; normally the one that answered last */
     uint32_t timeout_ms;
@@ -37,6 +49,7 @@ struct server_attempt {
     CURL *curl;                           /* borrowed */
     unsigned sends_count;                 /* how many copies of the request may have reached the server */
     bool is_too_large;                    /* the body of the reply exceeds BODY_MAX_BYTES */
+    bool is_degraded;                     /* the reply says that its node is degraded */
     bool has_streamed;                    /* a part of the reply was passed to on_data */
 };
 
@@ -296,6 +309,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
         /* Either header tells the caller where to continue: at another path, or at the next page of a list. */
         if (find_header(curl, "Location", &header) || find_header(curl, "Lethe-Next-Cursor", &header))
             buf_append_string(&attempt->reply->next, header->value);
+        attempt->is_degraded = find_header(curl, "Lethe-Degraded", &header);
     }
     if (!attempt->has_streamed)
         attempt->reply->status = (int)status;
@@ -325,6 +339,61 @@ static CURLcode try_server_retrying_502(struct client *client, const char *serve
     (void)snprintf(client->error, sizeof(client->error), "502: the proxy got no reply from its node");
     return CURLE_GOT_NOTHING;
 }
+
+/* ---- the choice of a server ------------------------------------------------------------------ */
+
+static void note_health(struct client *client, size_t index, CURLcode code, const struct server_attempt *attempt)
+{
+    /* A server that refuses connections keeps its turn: to try it costs no time, and gives the user its error. */
+    enum health health = attempt->is_degraded ? HEALTH_DEGRADED : HEALTH_WELL;
+    client->known[index].health = code == CURLE_OPERATION_TIMEDOUT ? HEALTH_SILENT : health;
+    client->known[index].until_ms = clock_mono_ms() + HEALTH_KNOWN_MS;
+}
+
+/* Probes the server, unless it was asked just now. A frozen server accepts a request and may apply it much later, so
+ * it has to be found out before it gets one that cannot be repeated. */
+static enum health health_of(struct client *client, size_t index)
+{
+    if (client->servers_count == 1)
+        return HEALTH_WELL;
+    if (clock_mono_ms() < client->known[index].until_ms)
+        return client->known[index].health;
+
+    const struct client_request probe = {
+        .method = CLIENT_GET, .path = "/livez", .timeout_ms = MIN(client->timeout_ms, (uint32_t)PROBE_TIMEOUT_MS)};
+    struct client_reply reply;
+    client_reply_init(&reply);
+    struct server_attempt attempt = {.request = &probe, .reply = &reply, .curl = client->curl};
+    note_health(client, index, try_server(client, client->servers[index], &attempt), &attempt);
+    client_reply_done(&reply);
+    return client->known[index].health;
+}
+
+bool client_is_server_well(struct client *client, size_t index)
+{
+    assert(index < client->servers_count);
+    return health_of(client, index) == HEALTH_WELL;
+}
+
+/* Returns the healthiest server that has not been tried, and marks it. Of equal ones it takes the first from the
+ * preferred server on. One must be left. */
+static size_t take_next_server(struct client *client, bool *was_tried)
+{
+    size_t best = 0;
+    enum health best_health = HEALTH_COUNT;
+    for (size_t i = 0; i < client->servers_count && best_health != HEALTH_WELL; i++) {
+        size_t index = (client->preferred_server + i) % client->servers_count;
+        enum health health = was_tried[index] ? HEALTH_COUNT : health_of(client, index);
+        if (health < best_health) {
+            best = index;
+            best_health = health;
+        }
+    }
+    was_tried[best] = true;
+    return best;
+}
+
+/* ---- one call -------------------------------------------------------------------------------- */
 
 /* Records why an attempt got no complete reply: adds libcurl's message to reply->faults, and sets `why`. Returns
  * err. */
@@ -369,16 +438,17 @@ static enum err try_servers(struct client *client, const struct client_request *
                             struct client_reply *first_503, struct why *why)
 {
     size_t servers_to_try = request->only_one_server ? 1 : client->servers_count;
-    size_t first_index = request->only_one_server ? request->server : client->preferred_server;
+    bool was_tried[CLIENT_SERVERS_MAX] = {false};
     enum err err_if_sent = request->method == CLIENT_GET ? ERR_TIMEOUT : ERR_OUTCOME_UNKNOWN;
     struct why error_to_return = {.err = ERR_IO};
-    assert(first_index < client->servers_count);
+    assert(!request->only_one_server || request->server < client->servers_count);
 
     for (size_t i = 0; i < servers_to_try; i++) {
-        size_t index = (first_index + i) % client->servers_count;
+        size_t index = request->only_one_server ? request->server : take_next_server(client, was_tried);
         struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
         struct why attempt_error = {0};
         CURLcode code = try_server_retrying_502(client, client->servers[index], &attempt);
+        note_health(client, index, code, &attempt);
 
         /* The normal case: a complete reply other than 503. A stream that the caller has stopped on purpose is an
          * answer too, although libcurl reports an error for it. */

@@ -75,6 +75,8 @@ MUST_USE enum err client_call(struct client *client, const struct client_request
                               struct why *why);
 /* Makes the next request start at the server after the one that answered last. */
 void client_skip_server(struct client *client);
+/* False if the server is degraded or silent, so that client_call would try it last. May ask it, for up to 1 s. */
+bool client_is_server_well(struct client *client, size_t index);
 size_t client_servers_count(const struct client *client);
 const char *client_server(const struct client *client, size_t index); /* its URL; borrowed from the client */
 

@@ -70,7 +70,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
      * records that the flag was used, .last_wins allows it to be repeated, and .set is a parser of its own. */
     /* clang-format off */
     const struct flag rows[] = {
-        FLAG("server", 's', LIST, &flags->servers, "HOST:PORT,...", "servers to try in turn (default: $LETHE_SERVER, or else 127.0.0.1:5001)"),
+        FLAG("server", 's', LIST, &flags->servers, "HOST:PORT,...", "servers to try in turn; degraded and silent ones come last (default: $LETHE_SERVER, or else 127.0.0.1:5001)"),
         FLAG("token", 0, TEXT, &flags->token, "TOKEN", "access token (default: $LETHE_TOKEN)", .last_wins = true),
         FLAG("cacert", 0, TEXT, &flags->ca_file, "FILE", "CA certificates for HTTPS servers, in PEM format (default: $LETHE_CACERT, or else the system's)", .last_wins = true),
         FLAG("insecure", 0, SWITCH, &flags->is_insecure, NULL, "do not verify the certificates of HTTPS servers"),

@@ -209,6 +209,7 @@ static size_t next_server(const struct download *download, const bool *was_asked
  * --timeout, or if BROKEN_DOWNLOADS_MAX downloads have broken off. */
 static int fetch_next_slot(struct download *download)
 {
+    enum { FAILURES_OF_SICK = 2 };
     uint32_t slot = download->state->slots_done, broken_downloads = 0;
     size_t server_count = client_servers_count(download->client);
     uint64_t deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
@@ -218,6 +219,13 @@ static int fetch_next_slot(struct download *download)
     while (!is_slot_complete && download->fatal_code == CTL_OK) {
         size_t server = next_server(download, was_asked);
         uint64_t bytes_before = download->state->bytes;
+
+        /* A degraded or frozen server goes behind all that have not failed, also behind the announced ones. */
+        bool is_preferred = server < server_count && download->failure_counts[server] < FAILURES_OF_SICK;
+        if (is_preferred && !client_is_server_well(download->client, server)) {
+            download->failure_counts[server] = FAILURES_OF_SICK;
+            continue;
+        }
 
         /* Ask the next server of this round. If none is left, begin a new round after a pause, or give up. */
         if (server < server_count) {

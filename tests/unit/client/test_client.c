@@ -4,6 +4,7 @@
 #include "suites.h"
 #include "unit_server.h"
 
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -166,6 +167,38 @@ START_TEST(test_next_server)
 }
 END_TEST
 
+/* Counts the writes in the unsigned at arg. */
+static const char *answer_degraded(const char *request, void *arg)
+{
+    *(atomic_uint *)arg += strncmp(request, "POST ", 5) == 0;
+    return "HTTP/1.1 200 OK\r\nLethe-Degraded: true\r\nContent-Length: 2\r\n\r\nok";
+}
+
+START_TEST(test_degraded_server_comes_last)
+{
+    atomic_uint writes = 0;
+    struct unit_server *degraded = unit_server_start(answer_degraded, &writes);
+    struct unit_server *good = unit_server_start(answer_ok, NULL), *busy = unit_server_start(answer_busy, NULL);
+    const char *const others[] = {unit_server_url(good), unit_server_url(busy), UNREACHABLE};
+    const struct client_request request = post(false);
+    struct client_reply reply;
+    client_reply_init(&reply);
+
+    for (unsigned i = 0; i < 3; i++) {
+        struct client *client = client_of(unit_server_url(degraded), others[i]);
+        ck_assert_int_eq(client_call(client, &request, &reply, NULL), OK);
+        ck_assert_int_eq(reply.status, 200);
+        ck_assert_uint_eq(writes, i); /* only if the other server cannot do it */
+        client_free(client);
+    }
+
+    client_reply_done(&reply);
+    unit_server_stop(degraded);
+    unit_server_stop(good);
+    unit_server_stop(busy);
+}
+END_TEST
+
 /* If no server does it, the caller learns why from each of them. */
 START_TEST(test_faults_of_all_servers)
 {
@@ -206,11 +239,11 @@ START_TEST(test_unknown_outcome)
     struct client *client = client_of(unit_server_url(rude), unit_server_url(good));
     struct client_request request = post(false);
     ck_assert_int_eq(client_call(client, &request, &reply, NULL), ERR_OUTCOME_UNKNOWN);
-    ck_assert_uint_eq(unit_server_requests(rude), 1);
+    ck_assert_uint_eq(unit_server_requests(rude), 2); /* a probe, and the write */
     ck_assert_uint_eq(unit_server_requests(good), 0);
     request = post(true);
     ck_assert_int_eq(client_call(client, &request, &reply, NULL), OK);
-    ck_assert_uint_eq(unit_server_requests(good), 1);
+    ck_assert_uint_eq(unit_server_requests(good), 2);
     client_free(client);
 
     client = client_of(unit_server_url(rude), NULL);
@@ -366,7 +399,8 @@ END_TEST
 Suite *suite_client(void)
 {
     return UNIT_SUITE("client", 20, test_request_and_reply, test_dots_stay_in_the_path, test_long_path,
-                      test_unreachable_server, test_next_server, test_faults_of_all_servers, test_unknown_outcome,
+                      test_unreachable_server, test_next_server, test_degraded_server_comes_last,
+                      test_faults_of_all_servers, test_unknown_outcome,
                       test_append_is_not_repeated_on_a_dead_connection,
                       test_write_without_a_body_is_not_repeated_on_a_dead_connection,
                       test_harmless_write_is_repeated_on_a_dead_connection, test_refusal_after_a_lost_reply,
