@@ -72,12 +72,13 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
-          # The replicas of this node are up to date.
+          # The replicas of this node are up to date, and it is not degraded. The timeout is long, because a Service
+          # serves nothing if all its pods are too slow for the probe.
           readinessProbe:
             httpGet: {scheme: HTTPS, port: https, path: "/readyz?exclude=leaders"}
             periodSeconds: 2
             timeoutSeconds: 5
-            failureThreshold: 3
+            failureThreshold: 2
           # Serves until the Service has stopped sending new connections.
           lifecycle:
             preStop:

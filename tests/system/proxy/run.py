@@ -331,8 +331,27 @@ def test_frozen(proxy, cluster):
     proxy.wait_for(cluster.nodes)
 
 
+def test_all_nodes_slow(proxy, cluster):
+    """If all nodes are too slow for the health checks, a request waits for one of them."""
+    log = proxy.folder / "haproxy.log"
+    before = len(log.read_text())
+    for node in cluster.nodes:
+        node.pause()
+    wake = threading.Timer(1.5, lambda: [node.resume() for node in cluster.nodes])
+    try:
+        for name in ("ready", "alive"):
+            words = f"backend {name} has no server"
+            retry(lambda: words in log.read_text()[before:].replace("'", ""), 60, "the proxy notices it")
+    finally:
+        wake.start()
+    equal(proxy.ask("GET", "/livez").status, 200)
+    wake.join()
+    proxy.wait_for(cluster.nodes)
+
+
 def test_no_majority(proxy, cluster):
     """If no node is ready, the operator still sees why."""
+    before = len((proxy.folder / "haproxy.log").read_text())
     for node in cluster.nodes[1:]:
         node.kill()
     retry(
@@ -341,7 +360,7 @@ def test_no_majority(proxy, cluster):
         "the last node is not ready",
     )
     retry(
-        lambda: "backend ready has no server" in (proxy.folder / "haproxy.log").read_text().replace("'", ""),
+        lambda: "backend ready has no server" in (proxy.folder / "haproxy.log").read_text()[before:].replace("'", ""),
         60,
         "the proxy notices it",
     )
