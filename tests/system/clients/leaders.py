@@ -11,7 +11,7 @@ import time
 import urllib.parse
 import zlib
 
-from tests.lib import LETHED, PATIENCE, STEADY, TemporaryCluster, check, equal, run, wait_until
+from tests.lib import LETHECTL, LETHED, PATIENCE, STEADY, TemporaryCluster, check, equal, run, seconds_until, wait_until
 
 from .drivers import Handler, for_each, refusal, serving
 from .suite import payloads
@@ -20,6 +20,7 @@ SLOTS = 4
 PREFIX = "9/o"  # of the clients' token; it covers the channel that driver.py reads meanwhile
 ROUTES = ["send", "read", "delete", "send_batch"]  # one for each slot, so that the metrics tell the slots apart
 SEARCH_AFTER = 16  # forwarded requests, after which a client asks its addresses which node they are
+WATCH_AFTER = 0.85  # seconds, after which a call asks whether its node is frozen
 LONG = 2 * PATIENCE  # a timeout that no call may wait for
 
 
@@ -217,10 +218,14 @@ def everywhere_behind_fronts(test):
 def test_no_question_with_one_address_or_few_requests(nodes, call, fronts, room):
     """A question to an address that drops all packets would also delay the end of a program in Node."""
     for addresses, count in ((fronts.addresses, SEARCH_AFTER), (fronts.addresses[:1], SEARCH_AFTER + 4)):
-        connect(nodes, call, addresses)
-        fronts.seen.clear()
-        for _ in range(count):
-            call("channel", room)
+
+        def are_prompt():
+            """A call that has to wait, as on a busy machine, asks questions too."""
+            connect(nodes, call, addresses)
+            fronts.seen.clear()
+            return all(seconds_until(lambda: call("channel", room), 0, "a reply") < WATCH_AFTER for _ in range(count))
+
+        wait_until(are_prompt, PATIENCE, "no call has to wait")
         equal(fronts.seen, [(1, "GET", True)] * count)
 
 
@@ -411,6 +416,41 @@ def test_a_retry_passes_over_a_silent_leader(nodes, call, fronts, room):
     equal([node for node, _ in itertools.groupby(visits)], [2, 1, 3])  # a browser may repeat a request by itself
 
 
+def degrading(*degraded):
+    def spoil(node, _method, forward):
+        status, body, headers = forward()
+        return status, body, headers | ({"Lethe-Degraded": "true"} if node in degraded else {})
+
+    return spoil
+
+
+@behind_fronts
+def test_a_degraded_home_is_left(nodes, call, fronts, room):
+    connect(nodes, call, fronts.addresses)
+    fronts.spoil = degrading(1)
+    equal([fronts.visits(call, "request", "GET", "/version") for _ in range(3)], [[1], [2], [2]])
+
+    # If all are degraded, each call still needs one attempt.
+    fronts.spoil = degrading(1, 2, 3)
+    equal([len(fronts.visits(call, "send", room, "a", from_uid="ann")) for _ in range(5)], [1] * 5)
+
+
+@behind_fronts
+def test_a_degraded_leader_and_the_return_to_it(nodes, call, fronts, room):
+    """Node 1 goes on naming node 2 as the leader. A pause of the machine can outlast the time that it is avoided."""
+
+    def is_avoided():
+        return [fronts.visits(call, "channel", room) for _ in range(3)] == [[1]] * 3
+
+    connect(nodes, call, fronts.addresses)
+    fronts.wait_direct(call, room, 2)
+    fronts.spoil = degrading(2)
+    equal(fronts.visits(call, "channel", room), [2])
+    wait_until(is_avoided, PATIENCE, "the node is avoided")
+    fronts.spoil = degrading()
+    fronts.wait_direct(call, room, 2)
+
+
 def wait_direct(nodes, call, room):
     """Waits until a send of the client comes to node 2."""
 
@@ -460,3 +500,30 @@ def test_a_killed_leader_and_the_return_to_it(nodes, drivers):
 
 def test_a_frozen_leader(nodes, drivers):
     return send_without_leader(nodes, drivers, "frozen", nodes.node(2).pause, nodes.node(2).resume)
+
+
+def test_a_frozen_home(nodes, drivers):
+    """Node 1 does not lead the room. It is also the first server of lethectl, whose send cannot be repeated."""
+
+    def send(_nodes, call):
+        call("send", room_in(0, call, "home"), "after", from_uid="ann")
+        equal(payloads(call("history", room_in(0, call, "home"))), ["after"])
+
+    def ctl(*words):
+        flags = ("--server", nodes.servers(), "--timeout", f"{LONG}s")
+        return run([LETHECTL, *words, *flags], PATIENCE, LETHE_TOKEN=nodes.node(1).token)[1]
+
+    for slot in range(SLOTS):
+        nodes.lead(slot, nodes.node(2))
+    for_each(lambda _, call: connect(nodes, call, nodes.servers(), is_direct=True), nodes, drivers)
+    nodes.node(1).pause()
+    try:
+        seconds = seconds_until(lambda: not for_each(send, nodes, drivers), 0, "the sends end")
+        ctl("send", "9/frozen", "once")
+        with tempfile.TemporaryDirectory(prefix="lethe-") as folder:
+            ctl("backup", "--file", os.path.join(folder, "backup"))
+    finally:
+        nodes.node(1).resume()
+    check(seconds < LONG, "a call has waited for its timeout")
+    equal(ctl("get", "9/frozen").count("once"), 1)
+    return f"a send and a read took {seconds:.1f} s"

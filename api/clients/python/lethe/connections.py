@@ -33,7 +33,7 @@ CONNECT_TIME = 1.5  # seconds for a blocking exchange that is watched, because i
 
 HttpClient = Any  # an httpx.Client for BlockingPool, and an httpx.AsyncClient for Pool
 Look = Callable[[], Awaitable[bool]]  # is called at each TICK of an exchange, and returns True to give it up
-GIVEN_UP = "the node has been replaced as the leader"
+GIVEN_UP = "the node is frozen or cut off"
 
 
 class Reader(Protocol):

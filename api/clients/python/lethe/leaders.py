@@ -20,10 +20,11 @@ MIN_AVOID = 2  # seconds for which no hint leads to a node that has failed
 AVOID_FACTOR = 10  # and this many times as long as the failure took, so that a node that hangs costs little
 MAX_AVOID = 60
 SILENT_TIME = 5  # seconds for which retries pass over a node that was silent: longer than an election
+DEGRADED_TIME = 5  # seconds for which no hint leads to a node that says it is degraded
 SEARCH_AFTER = 16  # forwarded requests; a client that makes fewer would gain nothing from a search
 FIRST_SEARCH_PAUSE = 0.5  # seconds before an address is asked again which node it is
 MAX_SEARCH_PAUSE = 30  # while it does not answer
-WATCH_AFTER = 0.85  # seconds for which an attempt at a leader waits before any node is asked
+WATCH_AFTER = 0.85  # seconds for which an attempt waits before any node is asked
 TICK = 0.3  # seconds between two looks at such an attempt
 ANSWER_TIME = 0.5  # seconds in which a node that works replies to something
 
@@ -32,6 +33,7 @@ ANSWER_TIME = 0.5  # seconds in which a node that works replies to something
 class Address:
     id: str | None = None  # of the node that has last replied here; None again after an attempt without a reply
     cluster: str | None = None  # of that node; ids mean something only inside one cluster
+    is_degraded: bool = False  # as its last reply said
     replied_at: float = -math.inf
     avoided_until: float = -math.inf
     silent_until: float = -math.inf
@@ -61,6 +63,9 @@ class Leaders:
         """Takes any reply, and returns whether it is from a node that works."""
         if re.fullmatch(r"[0-9a-f]{16}", cluster := headers.get("Lethe-Cluster", "")):
             self.addresses[node].cluster = cluster
+        self.addresses[node].is_degraded = "Lethe-Degraded" in headers
+        if self.addresses[node].is_degraded:
+            self.avoid_degraded(node, digits_in(headers, "Lethe-Node"))
         if len(self.addresses) == 1 or status >= 500 or not (node_id := digits_in(headers, "Lethe-Node")):
             return False
 
@@ -70,13 +75,34 @@ class Leaders:
         address.id, address.replied_at = node_id, now
         return True
 
+    def avoid_degraded(self, node: int, node_id: str | None) -> None:
+        """It hands over its slots, so only a newer hint may lead to it."""
+        address = self.addresses[node]
+        address.avoided_until = max(address.avoided_until, time.monotonic() + DEGRADED_TIME)
+        self.slots = [None if leader == node_id else leader for leader in self.slots]
+
+    def home_for(self, home: int) -> int:
+        """Returns the home node, or if that is degraded, the next one that is not avoided."""
+        if not self.addresses[home].is_degraded:
+            return home
+        now = time.monotonic()
+        return next((one for one in self.turn_after(home) if now >= self.addresses[one].avoided_until), home)
+
+    def turn_after(self, node: int) -> list[int]:
+        count = len(self.addresses)
+        return [(node + step) % count for step in range(1, count + 1)]
+
     def in_one_cluster(self, node: int, other: int) -> bool:
         cluster = self.addresses[node].cluster
         return cluster is not None and cluster == self.addresses[other].cluster
 
+    def may_judge(self, node: int, other: int) -> bool:
+        """Returns whether the answers of a node count for an attempt at the other, which may never have replied."""
+        return self.addresses[other].cluster is None or self.in_one_cluster(node, other)
+
     def learn(self, node: int, path: str, status: int, headers: Mapping[str, str]) -> None:
         """Takes the reply to a request of the caller."""
-        if not self.identify(node, status, headers):
+        if not self.identify(node, status, headers) or self.addresses[node].is_degraded:
             return
 
         crc, leader = hash_of(path), digits_in(headers, "Lethe-Leader")
@@ -131,8 +157,7 @@ class Leaders:
 
     def after(self, node: int) -> int:
         """Returns the next node in turn. It passes over those that were silent just now, unless all were."""
-        now, count = time.monotonic(), len(self.addresses)
-        turn = [(node + step) % count for step in range(1, count + 1)]
+        now, turn = time.monotonic(), self.turn_after(node)
         usable = (one for one in turn if self.addresses[one].id or now >= self.addresses[one].silent_until)
         return next(usable, turn[0])
 
@@ -160,10 +185,10 @@ class Inquiry:
 
 
 class Watch:
-    """Finds out whether the node at which an attempt waits has been replaced as the leader.
+    """Finds out whether the node at which an attempt waits is frozen or cut off.
 
-    Silence alone proves nothing, because requests can wait in a queue of the client. Another node must name another
-    leader. Even then the attempt goes on if its node knows of the change, because it then forwards the request.
+    Silence alone proves nothing, because requests can wait in a queue of the client. Another node must answer, and
+    name another leader. Even then the attempt goes on if its node does so too, because it then forwards the request.
     """
 
     def __init__(self, leaders: Leaders, node: int, home: int, path: str) -> None:

@@ -114,7 +114,7 @@ class Attempts:
         self.transport = transport
         self.write = write
         self.stop = stop
-        self.node = transport.node
+        self.node = transport.node = transport.leaders.home_for(transport.node)
         self.is_unknown = False
         self.progress()
 
@@ -128,9 +128,9 @@ class Attempts:
             return OutcomeUnknown(problem, self.write.retry_key)
         return error_of(problem)
 
-    def may_follow_hint(self) -> bool:
-        """An attempt at a leader can be given up early, and a leader that was only frozen then applies it late. So
-        only a write that is harmless then follows a hint. A retry never does."""
+    def may_give_up(self) -> bool:
+        """A node that was only frozen applies an attempt late. So only a write that is harmless then is given up
+        before its timeout. A retry never is."""
         return self.end is None and (self.write is None or self.write.is_harmless_late)
 
     def note(self, failure: Failed) -> None:
@@ -209,11 +209,11 @@ class Transport:
 
     async def call(self, request: Request, attempts: Attempts) -> Reply:
         content = None if request.body is None else to_json(request.body).encode()
-        node = await self.first_node(request, attempts)
+        node, watch = await self.first_node(request, attempts)
         while True:
             begun = time.monotonic()
             try:
-                return await self.attempt(node, request, content, attempts)
+                return await self.attempt(node, request, content, attempts, watch)
             except Failed as failure:
                 self.leaders.failed(node, failure.problem["code"], time.monotonic() - begun)
                 if node == attempts.node:
@@ -221,15 +221,18 @@ class Transport:
                 else:  # a hint must not use up the time for retries, or move the home node
                     attempts.note(failure)
                     logger.info("retrying after %s at the leader %s", failure.problem["code"], self.servers[node])
-            node = attempts.node
+            node, watch = attempts.node, None
 
-    async def first_node(self, request: Request, attempts: Attempts) -> int:
-        """A request that may wait stays at the home node, because a Watch would ask about its leader all the time."""
-        if request.wait > 0 or request.silence > 0 or not attempts.may_follow_hint() or self.pool.is_shared:
-            return attempts.node
-        node, unknown = self.leaders.route(request.path, attempts.node)
+    async def first_node(self, request: Request, attempts: Attempts) -> tuple[int, Watch | None]:
+        """Only an attempt that is watched follows a hint. A request that may wait is not watched, because the Watch
+        would ask about its leader all the time."""
+        home, can_ask = attempts.node, len(self.servers) > 1 and CHANNEL_PATH.match(request.path)
+        if request.wait > 0 or request.silence > 0 or not (can_ask and attempts.may_give_up()) or self.pool.is_shared:
+            return home, None
+        node, unknown = self.leaders.route(request.path, home)
         await self.ask(unknown, request.path)
-        return node
+        has_retry = node != home or self.retry_for > FIRST_PAUSE
+        return node, Watch(self.leaders, node, home, request.path) if has_retry else None
 
     async def ask(self, nodes: list[int], path: str, inquiry: Inquiry | None = None) -> None:
         """Asks the nodes who they are, and who leads the channel in the path. No call waits for the answers."""
@@ -242,7 +245,7 @@ class Transport:
                 return
             status, headers = exchange.response.status_code, exchange.response.headers
             works = self.leaders.identify(node, status, headers)
-            if works and inquiry and self.leaders.in_one_cluster(node, inquiry.node):
+            if works and inquiry and self.leaders.may_judge(node, inquiry.node):
                 inquiry.take(node, Answer(digits_in(headers, "Lethe-Leader"), asked_at))
 
         for node in nodes:
@@ -252,7 +255,7 @@ class Transport:
             (await self.pool.start(exchange)).add_done_callback(functools.partial(take, node, exchange))
 
     async def look(self, watch: Watch) -> bool:
-        """Returns whether to give up an attempt at a leader. The home node then finds the next one."""
+        """Returns whether to give up an attempt, because its node is frozen or cut off."""
         if not (inquiry := watch.inquiry()):
             return False
         if watch.is_replaced(inquiry):
@@ -260,11 +263,14 @@ class Transport:
         await self.ask(watch.nodes_to_ask(inquiry), watch.path, inquiry)
         return False
 
-    async def attempt(self, node: int, request: Request, content: bytes | None, attempts: Attempts) -> Reply:
+    async def attempt(
+        self, node: int, request: Request, content: bytes | None, attempts: Attempts, watch: Watch | None
+    ) -> Reply:
         server = self.servers[node]
         lines = Lines(request.is_last_line) if request.is_last_line else None
-        watch = None if node == attempts.node else Watch(self.leaders, node, attempts.node, request.path)
-        if watch:  # the address may have passed to another cluster, which then refuses
+        if (
+            watch and node != attempts.node
+        ):  # the address of a leader may have passed to another cluster, which then refuses
             request = dataclasses.replace(request, headers={**request.headers, "Lethe-Cluster": watch.cluster})
         exchange = Exchange(server, self.arguments_of(request, server, content), lines)
         try:

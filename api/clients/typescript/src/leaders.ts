@@ -15,13 +15,15 @@ const AVOID_FACTOR = 10;
 const MAX_AVOID = 60_000;
 /** How long retries pass over a node that was silent: longer than an election. */
 const SILENT_TIME = 5000;
+/** How long no hint leads to a node that says it is degraded. */
+const DEGRADED_TIME = 5000;
 /** Forwarded requests. A client that makes fewer would gain nothing from a search. */
 const SEARCH_AFTER = 16;
 /** Before an address is asked again which node it is. */
 const FIRST_SEARCH_PAUSE = 500;
 /** While it does not answer. */
 const MAX_SEARCH_PAUSE = 30_000;
-/** How long an attempt at a leader waits before any node is asked. */
+/** How long an attempt waits before any node is asked. */
 const WATCH_AFTER = 850;
 /** Between two looks at such an attempt. */
 export const TICK = 300;
@@ -33,6 +35,8 @@ class Address {
   id?: string;
   /** Of that node. Ids mean something only inside one cluster. */
   cluster?: string;
+  /** As its last reply said. */
+  isDegraded = false;
   repliedAt = -Infinity;
   avoidedUntil = -Infinity;
   silentUntil = -Infinity;
@@ -74,6 +78,8 @@ export class Leaders {
   identify(node: number, { status, headers }: Response): boolean {
     const cluster = headers.get("Lethe-Cluster") ?? "";
     if (/^[0-9a-f]{16}$/.test(cluster)) this.addresses[node].cluster = cluster;
+    this.addresses[node].isDegraded = headers.has("Lethe-Degraded");
+    if (this.addresses[node].isDegraded) this.avoidDegraded(node, digitsIn(headers, "Lethe-Node"));
     const id = this.addresses.length > 1 && status < 500 && digitsIn(headers, "Lethe-Node");
     if (!id) return false;
 
@@ -85,14 +91,36 @@ export class Leaders {
     return true;
   }
 
+  /** It hands over its slots, so only a newer hint may lead to it. */
+  private avoidDegraded(node: number, id: string | undefined): void {
+    const address = this.addresses[node];
+    address.avoidedUntil = Math.max(address.avoidedUntil, now() + DEGRADED_TIME);
+    this.slots = this.slots.map((leader) => (leader === id ? undefined : leader));
+  }
+
+  /** Returns the home node, or if that is degraded, the next one that is not avoided. */
+  homeFor(home: number): number {
+    if (!this.addresses[home].isDegraded) return home;
+    return this.turnAfter(home).find((one) => now() >= this.addresses[one].avoidedUntil) ?? home;
+  }
+
+  private turnAfter(node: number): number[] {
+    return this.addresses.map((_, step) => (node + 1 + step) % this.addresses.length);
+  }
+
   inOneCluster(node: number, other: number): boolean {
     const { cluster } = this.addresses[node];
     return !!cluster && cluster === this.addresses[other].cluster;
   }
 
+  /** Returns whether the answers of a node count for an attempt at the other, which may never have replied. */
+  mayJudge(node: number, other: number): boolean {
+    return !this.addresses[other].cluster || this.inOneCluster(node, other);
+  }
+
   /** Takes the reply to a request of the caller. */
   learn(node: number, path: string, response: Response): void {
-    if (!this.identify(node, response)) return;
+    if (!this.identify(node, response) || this.addresses[node].isDegraded) return;
 
     const { headers } = response;
     const crc = hashOf(path);
@@ -147,7 +175,7 @@ export class Leaders {
   /** Returns the next node in turn. It passes over those that were silent just now, unless all were. */
   after(node: number): number {
     const { addresses } = this;
-    const turn = addresses.map((_, step) => (node + 1 + step) % addresses.length);
+    const turn = this.turnAfter(node);
     return turn.find((one) => addresses[one].id || now() >= addresses[one].silentUntil) ?? turn[0];
   }
 }
@@ -174,17 +202,19 @@ export class Inquiry {
 }
 
 /**
- * Finds out whether the node at which an attempt waits has been replaced as the leader.
+ * Finds out whether the node at which an attempt waits is frozen or cut off.
  *
- * Silence alone proves nothing, because requests can wait in a queue of the client. Another node must name another
- * leader. Even then the attempt goes on if its node knows of the change, because it then forwards the request.
+ * Silence alone proves nothing, because requests can wait in a queue of the client. Another node must answer, and name
+ * another leader. Even then the attempt goes on if its node does so too, because it then forwards the request.
  */
 export class Watch {
   readonly cluster: string;
+  readonly followsHint: boolean;
   private readonly id?: string;
   private readonly begunAt = now();
 
   constructor(private leaders: Leaders, private node: number, private home: number, readonly path: string) {
+    this.followsHint = node !== home;
     this.id = leaders.addresses[node].id;
     this.cluster = leaders.addresses[home].cluster ?? "";
   }

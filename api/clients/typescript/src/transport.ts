@@ -172,6 +172,7 @@ export class Attempts {
   private pause = FIRST_PAUSE;
 
   constructor(private net: Transport, private signal: AbortSignal | undefined, private write?: Write) {
+    net.node = net.leaders.homeFor(net.node);
     this.node = net.node;
   }
 
@@ -192,10 +193,10 @@ export class Attempts {
   }
 
   /**
-   * An attempt at a leader can be given up early, and a leader that was only frozen then applies it late. So only a
-   * write that is harmless then follows a hint. A retry never does.
+   * A node that was only frozen applies an attempt late. So only a write that is harmless then is given up before its
+   * timeout. A retry never is.
    */
-  mayFollowHint(): boolean {
+  mayGiveUp(): boolean {
     return this.end === undefined && (!this.write || !!this.write.isHarmlessLate);
   }
 
@@ -262,10 +263,9 @@ export class Transport {
 
   async call(call: Call, attempts = new Attempts(this, call.signal)): Promise<Reply> {
     const body = call.body === undefined ? undefined : toJson(call.body);
-    for (let node = this.firstNode(call, attempts); ; node = attempts.node) {
+    for (let [node, watch] = this.firstNode(call, attempts); ; [node, watch] = [attempts.node, undefined]) {
       attempts.checkSignal();
       const begun = now();
-      const watch = node === attempts.node ? undefined : new Watch(this.leaders, node, attempts.node, call.path);
       try {
         return await this.attempt(node, call, body, watch);
       } catch (failure) {
@@ -275,18 +275,24 @@ export class Transport {
         this.leaders.failed(node, failure.problem.code, now() - begun);
 
         // A hint must not use up the time for retries, or move the home node.
-        if (!watch) await attempts.failed(failure);
+        if (!watch?.followsHint) await attempts.failed(failure);
         else this.logger?.info(`lethe: retrying after ${failure.problem.code} at the leader ${this.servers[node]}`);
       }
     }
   }
 
-  /** A request that may wait stays at the home node, because a Watch would ask about its leader all the time. */
-  private firstNode(call: Call, attempts: Attempts): number {
-    if (call.wait || call.silence || !attempts.mayFollowHint()) return attempts.node;
-    const [node, unknown] = this.leaders.route(call.path, attempts.node);
+  /**
+   * Only an attempt that is watched follows a hint. A request that may wait is not watched, because the Watch would ask
+   * about its leader all the time.
+   */
+  private firstNode(call: Call, attempts: Attempts): [number, Watch | undefined] {
+    const home = attempts.node;
+    const canAsk = this.servers.length > 1 && CHANNEL_PATH.test(call.path);
+    if (call.wait || call.silence || !canAsk || !attempts.mayGiveUp()) return [home, undefined];
+    const [node, unknown] = this.leaders.route(call.path, home);
     for (const other of unknown) void this.ask(other, call.path);
-    return node;
+    const hasRetry = node !== home || this.retryFor > FIRST_PAUSE;
+    return [node, hasRetry ? new Watch(this.leaders, node, home, call.path) : undefined];
   }
 
   /** Asks the node who it is, and who leads the channel in the path. No call waits for the answer. */
@@ -300,7 +306,7 @@ export class Transport {
       const response = await send(this.servers[node] + call.path, this.initOf(call, undefined, control.signal));
       const leader = digitsIn(response.headers, "Lethe-Leader");
       const works = this.leaders.identify(node, response);
-      if (works && inquiry && this.leaders.inOneCluster(node, inquiry.node)) inquiry.take(node, { leader, askedAt });
+      if (works && inquiry && this.leaders.mayJudge(node, inquiry.node)) inquiry.take(node, { leader, askedAt });
       await response.text(); // frees the connection
     } catch {
       // A failure shows as the lack of an answer.
@@ -309,7 +315,7 @@ export class Transport {
     }
   }
 
-  /** Aborts an attempt at a leader that has been replaced. The home node then finds the next one. */
+  /** Aborts an attempt at a node that is frozen or cut off. */
   private look(watch: Watch, control: AbortController): void {
     const inquiry = watch.inquiry();
     if (!inquiry) return;
@@ -320,7 +326,7 @@ export class Transport {
   /** Sends the request once. Throws Failed, or a LetheError for a refusal. */
   async attempt(node: number, call: Call, body: string | undefined, watch?: Watch): Promise<Reply> {
     // The address of a leader may have passed to another cluster, which then refuses.
-    if (watch) call = { ...call, headers: { ...call.headers, "Lethe-Cluster": watch.cluster } };
+    if (watch?.followsHint) call = { ...call, headers: { ...call.headers, "Lethe-Cluster": watch.cluster } };
     const url = this.servers[node] + targetOf(call);
     const control = new AbortController();
     const init = this.initOf(call, body, control.signal);
