@@ -9,8 +9,11 @@ that repeats no request. A CASE is the beginning of a name below. `killed` is ad
 
 {cases}
 
-A case takes a little over a minute, and all take about a quarter of an hour. Prints each target, and exits with 1 if
-one is missed. A run of all cases writes its section of docs/benchmarks.md; others write a page only with --output.
+A case takes a little over a minute, and all take about 20 minutes on two cores. The data is in /dev/shm, because
+clusters that share a disk delay each other's syncs; for a real disk, set TMPDIR and --jobs 1.
+
+Prints each target, and exits with 1 if one is missed, or if the machine is too busy to tell. A run of all cases writes
+its section of docs/benchmarks.md; others write a page only with --output.
 `scripts/install-deps test-all bench` installs HAProxy and etcd. For CPU time, see bench-cost.
 """
 import argparse
@@ -24,6 +27,7 @@ import math
 import os
 import shutil
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Callable
@@ -238,7 +242,7 @@ def parse_options():
     parser.add_argument("--nodes", default="3,5", type=lambda text: [int(word) for word in text.split(",")])
     parser.add_argument("--only", default="lethe,etcd", type=lambda text: text.split(","))
     parser.add_argument("--against", type=os.path.abspath, help="the lethed of another build, to compare with")
-    parser.add_argument("--jobs", type=int, default=4 * os.cpu_count(), help="cases at once (default: 4 for each core)")
+    parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="cases at once (default: 2 for each core)")
     parser.add_argument("--seconds", type=int, default=SECONDS, help=f"length of a fault (default: {SECONDS})")
     parser.add_argument("--logs", help="keep the logs of the nodes and of the proxy in this folder")
     parser.add_argument("--output", help="the page to write")
@@ -254,6 +258,7 @@ def parse_options():
 
 def main():
     os.environ["PATH"] += ":/usr/sbin:/sbin"  # not in the path of ordinary users
+    tempfile.tempdir = os.environ.setdefault("TMPDIR", "/dev/shm")
     options = parse_options()
     names = [name for name in CASES if name.startswith(tuple(options.cases or [""]))]
     if "killed" not in names and any(CASES[name].target == "fast" for name in names):
@@ -267,6 +272,7 @@ def main():
         "machine": machine(),
         "command": "python3 -m tests.bench.sick" + " --against LETHED" * bool(options.against),
         "versions": ", ".join(compare.version_of([program, "--version"]) for program in programs),
+        "is_in_memory": tempfile.gettempdir() == "/dev/shm",
         "rate": RATE,
         "timeout_s": TIMEOUT,
         "seconds_before": SECONDS_BEFORE,
@@ -280,7 +286,7 @@ def main():
         "runs": sorted(runs, key=lambda run: (run["case"], run["build"], run["nodes"])),
     }
     print("", *sick_page.target_lines(report), sep="\n")
-    if len(runs) < len(planned):
+    if len(runs) < len(planned) or any(sick_page.is_too_busy(report, run) for run in runs):
         return 1
     is_whole = (options.cases, options.nodes, options.seconds) == ([], [3, 5], SECONDS) and len(options.only) == 2
     if options.output or is_whole:

@@ -6,6 +6,7 @@ import textwrap
 
 IMAGE = os.path.join("images", "sick-node.svg")  # from the folder of the page
 LINES = {("etcd", 3): "#d55e00", ("lethe", 5): "#56b4e9", ("lethe", 3): "#003f7f"}  # the last one is on top
+MAX_BASE_MS = 15  # if the p90 with a killed node is higher, three times as much would hide a sick one
 PANEL_WIDTH, PANEL_HEIGHT, LEGEND_HEIGHT = 420, 170, 56
 
 
@@ -13,10 +14,20 @@ def find(report, case, build, nodes):
     return next((r for r in report["runs"] if (r["case"], r["build"], r["nodes"]) == (case, build, nodes)), None)
 
 
+def is_too_busy(report, run):
+    """Returns whether the target of a run depends on a measurement that other programs have disturbed."""
+    killed = find(report, "killed", "lethe", run["nodes"])
+    return bool(killed) and killed["p90_ms"] > MAX_BASE_MS and case_of(report, run)["target"] == "fast"
+
+
+def case_of(report, run):
+    return next(case for case in report["cases"] if case["name"] == run["case"])
+
+
 def verdict(report, run):
     """Returns the target of a run, and whether it is reached. That is None without a target, or without the run to
     compare with."""
-    case = next(case for case in report["cases"] if case["name"] == run["case"])
+    case = case_of(report, run)
     if run["build"] != "lethe" or not case["target"]:
         return "", None
 
@@ -26,6 +37,8 @@ def verdict(report, run):
     if case["target"] == "fast":
         if not (killed := find(report, "killed", "lethe", run["nodes"])):
             return "needs the case 'killed'", None
+        if is_too_busy(report, run):
+            return "NOT JUDGED: the machine is too busy; try fewer --jobs", None
         limit = 3 * killed["p90_ms"] + 10
         return f"p90 at most {limit:.1f} ms, under 1 % fail", serves and run["p90_ms"] <= limit
 
@@ -120,6 +133,8 @@ def page_lines(report, folder):
             f"A cluster with the default options gets {report['rate'] // 2} sends and {report['rate'] // 2} reads a"
             " second. They go through HAProxy, which is set up as in [the guide](guides/proxy.md), but without TLS. The"
             f" client repeats no request. A failed request counts as one that took {report['timeout_s']} seconds."
+            + " The nodes keep their files in memory, so a sync takes only the time that a fault adds."
+            * report["is_in_memory"]
         ),
         *(fault_lines(report, faults) if faults else []),
         *(calm_lines(report, calm) if calm else []),
