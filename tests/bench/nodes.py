@@ -22,6 +22,14 @@ class Nodes(lib.TemporaryCluster):
     def __init__(self, *flags, program=None, count=3):
         super().__init__("--log-level=warn", *flags, program=program, count=count)
 
+    def start(self):
+        """Waits for all checks of readiness. Their names can differ in the other build of a comparison."""
+        for node in self.nodes:
+            node.start()
+        for node in self.nodes:
+            node.wait_ready(path="/readyz")
+        return self
+
     def pids(self):
         return [node.process.pid for node in self.nodes]
 
