@@ -2646,7 +2646,7 @@ paths:
       - admin
       summary: Lists the alarms of all nodes.
       description: >-
-        `nospace`, `slow_disk`, `degraded`, `stale_credentials`, `old_nodes`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
+        `nospace`, `slow_disk`, `degraded`, `stale_credentials`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
         `clock_jumped` confirms the new time for all nodes, and expiry continues. Clearing `degraded` makes the
         cluster trust the node again at once. `diverged`, `corrupt`, `other_cluster`, `cluster_replaced` and
         `node_replaced` remain until they are cleared, also after a restart.
@@ -5542,7 +5542,6 @@ components:
           - other_cluster
           - node_replaced
           - cluster_replaced
-          - old_nodes
           - missing_nodes
         node:
           type: integer

@@ -26,7 +26,6 @@
 enum {
     REPLIES_TIMEOUT_MS = 2000, /* at a stop: how long clients may take to read their replies */
     PERIODIC_CHECK_MS = 1000,  /* how often the main thread does its periodic checks */
-    READY_POLL_MS = 100,       /* how often it looks whether the node may be announced as ready */
     STOP_GRACE_MS = 15000      /* how much longer than node.stop_timeout a stop may take */
 };
 
@@ -112,10 +111,6 @@ static void restart_process(char **argv)
 /* The node calls this when it cannot continue. Ends the process, or restarts it. arg is argv. May run on any thread. */
 static void on_fatal(enum err err, const char *text, void *arg)
 {
-    /* After ERR_REPLACED, a restart would not help, and systemd attempts none after this exit code. */
-    if (err == ERR_REPLACED)
-        _exit(LETHED_BAD_INPUT);
-
     /* ERR_REOPEN: the store has met a damaged file, and refuses all writes until it is opened again. The new process
      * does that. */
     if (err == ERR_REOPEN) {
@@ -139,19 +134,11 @@ static void notify_manager(const char *text)
 /* Runs the main thread until a signal asks it to stop: handles reloads, and does the periodic checks. */
 static void serve_until_stop_signal(struct signal_source *signals, struct running *running)
 {
-    bool is_announced = false;
-    while (true) {
-        /* Tell the service manager once that the node is ready. Normally that happens in the first iteration. But a
-         * restored node first asks the other nodes whether its old cluster still runs, and exits if it does. Wait for
-         * that answer, so that 'systemctl start' reports the exit as a failed start. */
-        if (!is_announced && !node_is_asking(running->node)) {
-            log_info("lethed", "serving", "http=%s node=%u", http_address(running->http),
-                     (unsigned)node_self(running->node));
-            notify_manager(NOTIFY_READY);
-            is_announced = true;
-        }
+    log_info("lethed", "serving", "http=%s node=%u", http_address(running->http), (unsigned)node_self(running->node));
+    notify_manager(NOTIFY_READY);
 
-        enum signal_event event = signal_wait(signals, is_announced ? PERIODIC_CHECK_MS : READY_POLL_MS);
+    while (true) {
+        enum signal_event event = signal_wait(signals, PERIODIC_CHECK_MS);
         if (event == SIGNAL_STOP)
             return;
 

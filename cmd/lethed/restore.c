@@ -6,6 +6,7 @@
 #include "restore/restore.h"
 #include "sys/clock.h"
 #include "sys/random.h"
+#include "text/number.h"
 #include "undo.h"
 #include "wire/level.h"
 
@@ -24,7 +25,7 @@ struct arguments {
     bool has_stdin_source; /* a source is standard input */
     const char *data_dir;
     struct bytes hold; /* empty: none */
-    uint64_t node_id, seq_margin;
+    uint64_t part, parts_count, seq_margin;
     bool accepts_losses, skips_confirmation;
     struct undo_ids undo;
     uint64_t progress_shown_ms; /* when the progress was last shown */
@@ -65,6 +66,19 @@ static enum err set_hold(const struct flag *flag, const char *text, struct why *
     return hold_check_name(*hold, why);
 }
 
+/* Handles --part K/N. */
+static enum err set_part(const struct flag *flag, const char *text, struct why *why)
+{
+    struct arguments *arguments = flag->target;
+    const char *slash = strchr(text, '/');
+    bool is_valid = slash != NULL &&
+                    number_parse(bytes_of_string(slash + 1), CLUSTER_PARTS_MAX, &arguments->parts_count) &&
+                    number_parse(bytes_of(text, (size_t)(slash - text)), CLUSTER_PARTS_MAX, &arguments->part);
+    if (is_valid && arguments->part >= 1 && arguments->part <= arguments->parts_count)
+        return OK;
+    return why_set(why, ERR_BAD_PARAMETER, "expected K/N with 1 <= K <= N <= %d, such as 2/9", CLUSTER_PARTS_MAX);
+}
+
 /* Parses the command line into *arguments. Returns false if it has printed the help or an error; the program then exits
  * with *ret_code. Arguments that are not flags are sources too, so that a shell pattern such as backups/x-* can
  * follow --from. */
@@ -80,20 +94,20 @@ static bool parse_arguments(int argc, char **argv, struct arguments *arguments, 
         FLAG("undo-from", 0, TEXT, &arguments->undo, "FILE", "take back all in this file: one id on each line, or the output of 'lethectl delete-log list -o ndjson'", .set = add_undo_file),
         FLAG("hold", 0, TEXT, &arguments->hold, "NAME", "begin under a legal hold on all channels, so that nothing expires or is deleted until it is lifted", .set = set_hold),
         FLAG("seq-margin", 0, NUMBER, &arguments->seq_margin, "N", "skip N seqs in each channel, so that no lost seq is used again (default: 1000000)", .min = 1, .max = INT64_MAX / 4),
-        FLAG("node-id", 0, NUMBER, &arguments->node_id, "N", "id of the new node (default: 1)", .min = 1, .max = UINT16_MAX),
+        FLAG("part", 0, TEXT, arguments, "K/N", "write only part K of N of the slots; restore each part on its own node, with the same sources and flags (default: 1/1)", .set = set_part),
     };
     /* clang-format on */
     const char *positional_paths[RESTORE_SOURCES_MAX];
     struct flag_words words = {.items = positional_paths, .max = ARRAY_LEN(positional_paths)};
     const struct subcommand command = {
         "usage: lethed restore --from SOURCE... --data-dir NEW [FLAG ...]\n\n"
-        "Creates the data directory of a new cluster of one node. For each slot, the newest source decides what "
+        "Creates a data directory with which a new cluster begins. For each slot, the newest source decides what "
         "exists, and any source may supply a message. The result is complete up to a time, or its losses are listed.\n",
         flags, ARRAY_LEN(flags), &words};
 
     struct why why = {0};
-    *arguments =
-        (struct arguments){.node_id = 1, .seq_margin = RESTORE_SEQ_MARGIN, .progress_shown_ms = clock_mono_ms()};
+    *arguments = (struct arguments){
+        .part = 1, .parts_count = 1, .seq_margin = RESTORE_SEQ_MARGIN, .progress_shown_ms = clock_mono_ms()};
     if (!subcommand_parse(&command, argc, argv, ret_code))
         return false;
 
@@ -259,11 +273,13 @@ static enum err on_report(const struct restore_report *report, void *arg, struct
 }
 
 /* Prints the summary of a successful restore, and what the operator has to do next. */
-static void print_report(const struct arguments *arguments, const struct restore_target *target,
-                         const struct restore_report *report)
+static void print_report(const struct arguments *arguments, const struct restore_report *report)
 {
     printf("Restored %" PRIu64 " message%s in %" PRIu64 " channel%s into '%s'.\n", report->messages,
            plural(report->messages), report->channels, plural(report->channels), arguments->data_dir);
+    if (arguments->parts_count > 1)
+        printf("This is part %" PRIu64 "/%" PRIu64 " of the restore %016" PRIx64 ". All parts must show this number.\n",
+               arguments->part, arguments->parts_count, report->fingerprint);
     if (restore_has_losses(report))
         printf("The restore is incomplete. Apart from the losses above, it reaches up to %s.\n",
                time_text(report->known_ms).text);
@@ -277,13 +293,16 @@ static void print_report(const struct arguments *arguments, const struct restore
                report->spread.jobs_cancelled);
 
     /* Messages written after the backup are lost. Seqs are skipped so that no new message reuses one of theirs. */
-    printf("The new cluster has the identity %s. Each channel skips at least %" PRIu64 " seqs.\n"
-           "If the old cluster still serves, do not start this directory as one of its nodes. A node that has lost\n"
-           "its data needs no restore: start it empty, and it gets its data from the others.\n"
-           "To replace the old cluster, stop all its nodes, and move their data directories aside. Then start one\n"
-           "node with this directory, and the others with empty ones. Keep the old directories until you have\n"
-           "checked the result and made a backup. Erase them after that: no delete or certificate covers them.\n",
-           cluster_identity_text(&target->cluster).text, report->spread.seq_base);
+    printf(
+        "Each channel skips at least %" PRIu64 " seqs.\n"
+        "A node serves this directory only in a new cluster, which begins when all nodes of 'cluster.members' run,\n"
+        "each %s.\n"
+        "A node that has lost its data needs no restore: start it empty, and it gets its data from the others.\n"
+        "To replace the old cluster, stop all its nodes, and move their data directories aside. Keep these until\n"
+        "you have checked the result and made a backup. Erase them after that: no delete or certificate covers them.\n",
+        report->spread.seq_base,
+        arguments->parts_count > 1 ? "with another part or an empty directory"
+                                   : "of the others with an empty directory");
 }
 
 /* Shows the plan, asks for confirmation, and writes the new data directory. */
@@ -302,19 +321,14 @@ static enum err confirm_and_restore(const struct arguments *arguments, struct re
     if (err != OK)
         return err;
 
-    /* The restored node begins a new cluster. So it gets two new random ids: `incarnation` for its data directory, and
-     * cluster.id. */
     struct restore_report report = {0};
-    struct restore_target target = {.node_id = arguments->node_id,
-                                    .incarnation = random_u64(),
-                                    .cluster = {.began_ms = clock_wall_ms()},
-                                    .seq_margin = arguments->seq_margin};
-    random_fill(target.cluster.id, sizeof(target.cluster.id));
+    const struct restore_target target = {
+        .incarnation = random_u64(), .now_ms = clock_wall_ms(), .seq_margin = arguments->seq_margin};
 
     catch_signals_for_cleanup();
     err = restore_into(restore, arguments->data_dir, &target, &report, why);
     if (err == OK)
-        print_report(arguments, &target, &report);
+        print_report(arguments, &report);
     restore_report_done(&report);
     return err;
 }
@@ -352,6 +366,8 @@ int lethed_restore(int argc, char **argv)
     const struct msg_undo deletes_to_undo = undo_ids_get(&arguments.undo);
     struct restore_options options = {.sources = sources.items,
                                       .feature_level = wire_feature_level(),
+                                      .part = (uint32_t)arguments.part,
+                                      .parts_count = (uint32_t)arguments.parts_count,
                                       .undo = undo_ids_is_empty(&arguments.undo) ? NULL : &deletes_to_undo,
                                       .hold = arguments.hold,
                                       .on_progress = on_progress,

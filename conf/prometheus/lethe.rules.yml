@@ -296,10 +296,10 @@ groups:
           description: "It refuses writes. It may have started without its volume."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheothercluster
       - alert: LetheOldNodes
-        expr: lethe_alarms{kind=~"cluster_replaced|old_nodes"} > 0
+        expr: lethe_alarms{kind="cluster_replaced"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "A restore has made two clusters, and both are running: {{ $labels.instance }} has the alarm {{ $labels.kind }}"
+          summary: "A restore has made two clusters, and {{ $labels.instance }} has stopped for the other one"
           description: "Each may have writes and deletes that the other lacks, so erase nothing. 'lethectl alarm list' says how to keep either."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheoldnodes
       - alert: LetheNodeReplaced

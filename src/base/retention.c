@@ -69,7 +69,8 @@ void retention_rule_fields(struct codec *codec, struct retention_rule *rule)
 
 void retention_rules_fields(struct codec *codec, struct retention_rules *rules)
 {
-    CODEC_NUMBERS(codec, &rules->revision, &rules->restored_ms);
+    CODEC_NUMBERS(codec, &rules->revision);
+    codec_bool(codec, &rules->is_restored);
     CODEC_ARRAY(codec, rules->items, rules->count, RULES_MAX, retention_rule_fields);
     holds_fields(codec, &rules->holds);
     codec_check(codec, retention_check_rules(rules, NULL) == OK);

@@ -55,9 +55,8 @@ struct retention_rule {
 /* All retention rules and legal holds of a cluster. They are changed in slot 0, and every other slot has a copy. */
 struct retention_rules {
     uint64_t revision; /* rises with each change; 0: there never was a rule or a hold */
-    /* Time of the last restore at which some rule had max_idle_ms; 0: none. A channel counts as idle only from this
-     * time on. */
-    uint64_t restored_ms;
+    /* Some rule had max_idle_ms at a restore. A channel then counts as idle only since its cluster began. */
+    bool is_restored;
     const struct retention_rule *items; /* ascending by name */
     uint32_t count;
     struct holds holds;

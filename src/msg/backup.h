@@ -95,6 +95,9 @@ struct msg_merge_options {
     uint32_t slot;
     uint64_t seq_margin; /* added to STORE_SLOT_SEQ_BASE, to skip seqs that were used after the backup; below 2^61 */
     const struct msg_undo *undo; /* borrowed; may be NULL */
+    /* Messages are checked but not written, so the slot is of use only for its result and for msg_spread_collect. Not
+     * allowed with an undo, which reads them. */
+    bool drops_messages;
     /* msg_merge_end calls these three. Their arguments are valid during the call.
      * on_lost: the channel lacks `count` messages that exist, because no source has them.
      * on_returned: the undo has brought back messages of the channel. `seqs` are the first and the last of them.
@@ -107,6 +110,7 @@ struct msg_merge_options {
 
 struct msg_merge_result {
     uint64_t messages, channels; /* written */
+    uint64_t fingerprint;        /* a hash of what the sources have given; drops_messages does not change it */
     bool needs_purge;            /* rows were written and then removed */
     bool lacks_old_records;      /* a differential backup has left out records and jobs that no source has supplied */
     uint64_t undone, returned;   /* the messages that `undo` had deleted, and those of them that are back */
@@ -151,17 +155,30 @@ struct msg_spread_result {
     uint32_t jobs_cancelled;
 };
 
-/* Gives all slots of a restored store the same jobs, blocked users, retention rules and seq base. They can differ
- * because the slots were backed up at different times. Each job row that is written raises the applied index of its
- * slot.
- * known_ms: for each slot, the time up to which its restored state has all changes; 0: unknown.
- * hold: if not empty, a legal hold with this name is put on all channels. The name must be valid.
+/* Gives all restored slots the same jobs, blocked users, retention rules and seq base. They can differ because the
+ * slots were backed up at different times. Call msg_spread_collect for every slot of the cluster, in ascending order.
+ * Then call msg_spread_write for the slots that are kept. */
+struct msg_spread;
+
+struct msg_spread *msg_spread_new(void);
+void msg_spread_free(struct msg_spread *spread);
+/* Reads the state of a slot that a merge has built. The store need not outlive the call. */
+MUST_USE enum err msg_spread_collect(struct msg_spread *spread, struct store *store, uint32_t slot, struct why *why);
+/* Checks that a legal hold with the name `hold` (empty: none) can be added to the rules that were collected so far.
+ * Errors: ERR_CONFLICT  the name is taken, or there are HOLDS_MAX holds already */
+MUST_USE enum err msg_spread_check_hold(const struct msg_spread *spread, struct bytes hold, struct why *why);
+
+struct msg_spread_options {
+    struct store *store;        /* borrowed */
+    const struct ranges *slots; /* borrowed; the slots to write */
+    const uint64_t *known_ms;   /* for each slot of the cluster, the time up to which it has all changes; 0: unknown */
+    uint64_t now_ms;            /* for the rows of jobs. What is equal in all slots does not depend on it */
+    struct bytes hold;          /* if not empty, the valid name of a new legal hold on all channels */
+};
+/* Writes the newest state to the slots. Each job row that is written raises the applied index of its slot. Call it
+ * once.
  * Errors: those of msg_spread_check_hold, and of the store */
-MUST_USE enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct bytes hold,
-                             struct msg_spread_result *ret, struct why *why);
-/* Checks beforehand that msg_spread can add a hold with the name `hold` (empty: none). It reads only slot 0, so that
- * the restore can fail before it writes the other slots.
- * Errors: ERR_CONFLICT  the name is taken, or there are HOLDS_MAX holds already; any error of reading the store */
-MUST_USE enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct why *why);
+MUST_USE enum err msg_spread_write(struct msg_spread *spread, const struct msg_spread_options *options,
+                                   struct msg_spread_result *ret, struct why *why);
 
 #endif

@@ -22,6 +22,8 @@ struct msg_options {
 struct msg *msg_new(const struct msg_options *options);
 /* Frees the state machine, but not its store. Changes that msg_apply_flush has not written are dropped. */
 void msg_free(struct msg *msg);
+/* Sets when the cluster began, in ms since 1970. After a restore, no channel counts as idle before. Thread: any */
+void msg_set_began_ms(struct msg *msg, uint64_t began_ms);
 
 /* Statistics of the cache of channel heads. Each miss costs reads from the store. */
 struct msg_cache_stats {

@@ -25,6 +25,7 @@ void net_fill_hello(const struct net *net, const struct net_peer *to, enum hello
         .feature_level = net->feature_level,
         .slot_count = net->slot_count,
         .identity = net->identity,
+        .part = net->part,
         .cluster_id = bytes_of_string(net->cluster_id),
         .peer_address = bytes_of_string(net->peer_address),
         .http_address = bytes_of_string(net->http_address),
@@ -236,9 +237,10 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
                       "node %s has a new data directory (%016" PRIx64 ", was %016" PRIx64 "): " DIRECTORY_ADVICE,
                       sender, hello->incarnation, seen_incarnation);
 
-        /* If the sender is in the member table (!is_newer) and now has no cluster, its directory was emptied. Report
+        /* If the sender is in the member table (!is_newer) and now has no data, its directory was emptied. Report
          * that to on_blank, which may replace the advice in `why`. The sender is refused in any case. */
-        if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
+        bool is_empty = cluster_identity_is_none(&hello->identity) && hello->part.count == 0;
+        if (is_empty && !peer->is_newer && net->events.on_blank != NULL)
             net->events.on_blank(peer->id, why, net->events.arg);
         return net_count_refusal(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
     }
@@ -401,10 +403,10 @@ static void report_inbound(struct net *net, const struct hello *hello, bool is_c
     if (is_probe || cluster_identity_is_none(&hello->identity) || net->events.on_contacted == NULL)
         return;
 
-    /* A restore may rename the nodes. A node of the cluster from before or after the restore (a relative) then knows
-     * this node by the wrong name, and is not compatible. Report such a node too. */
-    if (is_compatible || cluster_identity_is_relative(&net->identity, &hello->identity))
-        net->events.on_contacted(hello->node, hello->name, &hello->identity, net->events.arg);
+    /* A restore may rename the nodes. A node of the old cluster then knows this node by the wrong name, and is not
+     * compatible. Report such a node too. */
+    if (is_compatible || cluster_part_is_related(&net->part, &hello->identity))
+        net->events.on_contacted(hello->node, hello->name, &hello->identity, hello->standing, net->events.arg);
 }
 
 enum err net_greet_check(struct net_link *link, const struct hello *hello, const struct net_peer *expected,

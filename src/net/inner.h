@@ -150,6 +150,7 @@ struct net {
     size_t starts_len;
     uint32_t feature_level, slot_count;
     struct cluster_identity identity;
+    struct cluster_part part;
     char *cluster_id, *peer_address, *http_address, *software, *zone; /* owned */
     struct net_tls *tls;                                              /* owned; NULL: no TLS */
     atomic_bool has_reloaded;                                         /* the TLS files were reloaded. Thread: any */

@@ -95,7 +95,8 @@ static void check_newer_peers(struct net *net)
          * The peer belongs to this cluster, so its cluster identity is this node's. */
         bool is_connected = peer->inbound[index_of_lane(HELLO_LANE_MAIN)] != NULL;
         if (is_connected && net->events.on_contacted != NULL)
-            net->events.on_contacted(peer->id, peer->name, &net->identity, net->events.arg);
+            net->events.on_contacted(peer->id, peer->name, &net->identity, (struct cluster_standing){0},
+                                     net->events.arg);
 
         /* Do not drop the peer while a thread resolves its host name. That thread cannot be stopped, so a node that
          * reconnects again and again could otherwise pile up any number of threads. */
@@ -190,6 +191,7 @@ static struct net *net_new(const struct net_options *options)
     net->slot_count = options->slot_count;
     net->cluster_id = alloc_string(options->cluster_id);
     net->identity = options->identity;
+    net->part = options->part;
     net->peer_address = alloc_string(options->peer_address);
     net->http_address = alloc_string(options->http_address);
     net->software = alloc_string(options->software);

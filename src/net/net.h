@@ -48,9 +48,10 @@ struct net_identity {
 struct net_peer_info {
     node_id id;
     uint64_t incarnation, boot;
-    uint32_t feature_level; /* of its build */
-    uint16_t version;       /* protocol version in use */
-    bool is_blank;          /* its data directory belongs to no cluster yet */
+    uint32_t feature_level;   /* of its build */
+    uint16_t version;         /* protocol version in use */
+    bool is_blank;            /* its data directory belongs to no cluster yet */
+    struct cluster_part part; /* what a restore has written into that directory */
     char peer_address[NET_ADDRESS_MAX_BYTES], http_address[NET_ADDRESS_MAX_BYTES];
     char software[NET_SOFTWARE_MAX_BYTES + 1], zone[NET_ZONE_MAX_BYTES + 1]; /* "": unknown */
 };
@@ -78,14 +79,15 @@ struct net_events {
      * (cluster_identity_is_relative). Must not call functions of this module. May be NULL. */
     void (*on_relative)(node_id peer, const struct cluster_identity *identity, struct cluster_standing standing,
                         void *arg);
-    /* Returns this node's standing, for a HELLO. Must not call functions of this module. NULL: CLUSTER_UNUSED. */
+    /* Returns this node's standing, for a HELLO. Must not call functions of this module. May be NULL. */
     struct cluster_standing (*get_standing)(void *arg);
     /* Called when a node that belongs to a cluster connects and regards this node as a member. A blank node thus learns
      * that it must not create a new cluster. The handshake may still be refused. If that node is not a member here, the
      * call is repeated several times a second while it stays connected. Must not call functions of this module. May be
      * NULL. */
-    void (*on_contacted)(node_id from, const char *name, const struct cluster_identity *identity, void *arg);
-    /* Called when this node refuses a blank node because the member with its name is known to have a different data
+    void (*on_contacted)(node_id from, const char *name, const struct cluster_identity *identity,
+                         struct cluster_standing standing, void *arg);
+    /* Called when this node refuses an empty node because the member with its name is known to have a different data
      * directory. May replace the text of `why`. Must not call functions of this module. May be NULL. */
     void (*on_blank)(node_id member, struct why *why, void *arg);
     void *arg; /* borrowed */
@@ -105,8 +107,9 @@ struct net_options {
     /* The cluster identity, a random number. cluster_id, in contrast, is the configured name. All zero if the data
      * directory belongs to no cluster yet. */
     struct cluster_identity identity;
-    uint64_t incarnation; /* of the data directory */
-    uint64_t boot;        /* start counter; must be durable before net_start */
+    struct cluster_part part; /* what a restore has written into the data directory */
+    uint64_t incarnation;     /* of the data directory */
+    uint64_t boot;            /* start counter; must be durable before net_start */
     /* One random nonce for each recent start of this node, NET_NONCE_BYTES each, the current start first. Peers use
      * them to detect an old copy of the data directory. They must be durable before net_start, which copies them. If
      * starts_count is 0, net_start makes a nonce. */
@@ -175,8 +178,9 @@ struct net_answer {
     char name[NAME_SIZE];
     uint64_t incarnation;
     uint32_t feature_level, slot_count;
-    struct cluster_identity identity; /* none if the node's data directory is empty */
+    struct cluster_identity identity; /* none if the node belongs to no cluster yet */
     struct cluster_standing standing;
+    struct cluster_part part;
     bool speaks;      /* the node has a protocol version in common with this build */
     enum err refusal; /* why the node would refuse a link from this node; OK: it would accept */
     char cluster_id[NET_CLUSTER_ID_MAX_BYTES + 1];

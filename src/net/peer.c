@@ -568,6 +568,7 @@ static void record_hello(struct net_peer *peer, const struct hello *hello, uint1
     peer->info.feature_level = hello->feature_level;
     peer->info.version = version;
     peer->info.is_blank = cluster_identity_is_none(&hello->identity);
+    peer->info.part = hello->part;
     copy_text_or_clear(peer->info.peer_address, sizeof(peer->info.peer_address), hello->peer_address);
     copy_text_or_clear(peer->info.http_address, sizeof(peer->info.http_address), hello->http_address);
     copy_text_or_clear(peer->info.software, sizeof(peer->info.software), hello->software);

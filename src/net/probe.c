@@ -100,6 +100,7 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
                                         .slot_count = hello->slot_count,
                                         .identity = hello->identity,
                                         .standing = hello->standing,
+                                        .part = hello->part,
                                         .refusal = reply.err,
                                         .speaks = hello_common_version(hello) != 0};
     memcpy(probe->answer.name, hello->name, NAME_SIZE);

@@ -204,18 +204,19 @@ static void put_config_row(struct group *group, const struct raft_config_at *at,
     group_add_config_row(group, at->pos.index);
 }
 
-/* Gives a slot without a Raft configuration the first one of the cluster, with index 0. Only a new slot has none, so
- * its log must be empty. */
+/* Gives a slot without a Raft configuration the first one of the cluster. Only a new slot has none, so its log must be
+ * empty. The exception is a restored slot of a blank node, whose log begins far above 0. */
 static enum err add_first_config(struct node *node, struct group *group, struct loaded_slot *loaded,
                                  struct store_batch *batch, struct why *why)
 {
-    if (loaded->boot.last != 0) {
+    if (loaded->boot.last != 0 && !members_is_blank(node)) {
         return slot_error(group->slot, ERR_CORRUPT, "there is no configuration, but a log that ends", loaded->boot.last,
                           why);
     }
 
     loaded->configs = alloc_zero(sizeof(struct raft_config_at));
     loaded->configs_count = 1;
+    loaded->configs[0].pos = loaded->boot.base;
     members_first_config(node, group->slot, &loaded->configs[0].config);
 
     /* A blank node belongs to no cluster yet, so its configuration is provisional and is not stored. */

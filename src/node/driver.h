@@ -55,7 +55,8 @@ struct node_peer_hello {
     const char *http_address, *version, *zone;
     uint64_t incarnation;
     uint32_t feature_level;
-    bool is_blank; /* its data directory is empty */
+    bool is_blank;            /* it belongs to no cluster yet */
+    struct cluster_part part; /* what a restore has written into its data directory */
 };
 /* Reports that the connections to and from a node work. Borrows hello until it returns. */
 void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *hello);
@@ -67,8 +68,9 @@ struct node_found {
     char name[NAME_SIZE];
     uint64_t incarnation;
     uint32_t feature_level, slot_count;
-    struct cluster_identity identity; /* empty if the node's data directory is empty */
+    struct cluster_identity identity; /* none if the node is blank */
     struct cluster_standing standing;
+    struct cluster_part part;
     const char *cluster_id, *text; /* text: why there was no answer; borrowed for the call */
 };
 /* Delivers the result of world.probe, with the `number` that the node has passed to it. */
@@ -102,7 +104,8 @@ struct cluster_standing node_standing(const struct node *node);
  * The network code must call this before it delivers anything from `from`, and even if it refuses the handshake. While
  * a non-member stays connected, repeat the call every few seconds, because the claim expires. Do not call this for a
  * node that has no cluster yet, or that only asks who is there (a probe). */
-void node_peer_inbound(struct node *node, node_id from, const char *name, const struct cluster_identity *identity);
+void node_peer_inbound(struct node *node, node_id from, const char *name, const struct cluster_identity *identity,
+                       struct cluster_standing standing);
 /* Returns whether the stored member table has more than one node, or `otherwise` if the store has no readable table. */
 bool node_has_peers(struct store *store, bool otherwise);
 /* As node_call_start, but from the loop and without the queue: for calls from other nodes. */
@@ -176,6 +179,8 @@ void *node_world_arg(const struct node *node); /* the `arg` of the world that wa
 /* Returns the identity of the cluster that the data directory belongs to. The identity is empty while the node is
  * blank; the node then does not vote or serve yet. Valid until the next turn. */
 const struct cluster_identity *node_identity(const struct node *node);
+/* Returns what a restore has written into the data directory. It never changes. */
+const struct cluster_part *node_part(const struct node *node);
 const struct members *node_members(const struct node *node); /* the current member table; valid until the next turn */
 /* Returns the address of a node: the one in this node's 'cluster.members', else the one in the member
  * table. The two may differ if the network translates addresses. Valid until the next turn. */

@@ -174,7 +174,7 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
     peers_heard(node, id);
     peers_greeted(node, peer, hello);
 
-    members_peer_up(node, peer, hello->is_blank);
+    members_peer_up(node, peer, hello);
 
     /* Tell each Raft core, so that a leader sends the peer a heartbeat at once. */
     for (uint32_t i = 0; i < node->groups_count; i++) {

@@ -487,9 +487,6 @@ uint32_t node_slot_count(const struct node *node);
 uint64_t node_kept_from_ms(const struct node *node);
 /* Returns this node's id. The id can change once, when a node with an empty data directory joins a cluster. */
 node_id node_self(const struct node *node);
-/* Returns whether this is a newly restored node that is still asking the members whether the old cluster runs. If it
- * does, the node ends with the fatal error ERR_REPLACED. */
-bool node_is_asking(const struct node *node);
 uint64_t node_lag_threshold(const struct node *node); /* the option cluster.replica_lag_threshold */
 /* Returns the key with which this node signs certificates of erasure. Thread: any */
 const struct certificate_key *node_key(const struct node *node);

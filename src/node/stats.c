@@ -176,7 +176,7 @@ static void copy_voters_and_learners(const struct group *group, const struct raf
 static bool is_replaying(const struct group *group)
 {
     if (group->awaits_expiry_after_restore)
-        return true;
+        return node_history(group->node) != 0; /* until its cluster begins, the node has a better reason to give */
     if (group->applied >= group->last_at_start || replica_is_halted(group))
         return false;
 

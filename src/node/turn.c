@@ -121,9 +121,7 @@ static void start_new_work(struct node *node)
     checked_turn(node);
 
     /* Start the calls that other threads have queued. */
-    bool has_new_command = calls_take(node);
-    if (has_new_command)
-        members_note_write(node);
+    calls_take(node);
 
     compaction_turn(node);
     damage_run(node);

@@ -303,10 +303,11 @@ struct site {
     const struct restore_plan *plan;
     const struct restore_target *target;
     const char *dir;
-    /* Owned paths: the subdirectory in which the result is built, and the scratch store inside it (replica.c). */
-    char *unfinished, *scratch;
-    char *top_new_dir; /* owned; the topmost directory of the path `dir` that was missing; NULL: none */
-    struct stat owner; /* of `dir`, or of the parent of `top_new_dir` */
+    /* Owned paths: the subdirectory in which the result is built, and the scratch stores inside it. */
+    char *unfinished, *scratch[RESTORE_SCRATCH_MAX];
+    uint32_t scratch_count; /* the scratch stores that are open */
+    char *top_new_dir;      /* owned; the topmost directory of the path `dir` that was missing; NULL: none */
+    struct stat owner;      /* of `dir`, or of the parent of `top_new_dir` */
 };
 
 enum err restore_check_dir(const char *dir, struct why *why)
@@ -366,7 +367,7 @@ static enum err create_store(const struct site *site, const char *dir, struct st
     options.create = true;
     options.cluster_id = site->plan->cluster_id;
     options.slot_count = site->plan->slot_count;
-    options.node_id = site->target->node_id;
+    options.node_id = 1; /* provisional, until the cluster begins */
     options.new_incarnation = site->target->incarnation;
 
     enum err err = file_disk_of(site->dir, &disk, why);
@@ -378,19 +379,22 @@ static enum err create_store(const struct site *site, const char *dir, struct st
     return err == OK ? store_open(&options, ret, why) : err;
 }
 
-/* The callback restore_stores.open: creates the scratch store. arg is the site. */
+/* The callback restore_stores.open: creates a scratch store. arg is the site. */
 static enum err open_scratch(void *arg, struct store **ret, struct why *why)
 {
-    const struct site *site = arg;
-    return create_store(site, site->scratch, ret, why);
+    struct site *site = arg;
+    assert(site->scratch_count < RESTORE_SCRATCH_MAX);
+    enum err err = create_store(site, site->scratch[site->scratch_count], ret, why);
+    site->scratch_count += err == OK;
+    return err;
 }
 
-/* The callback restore_stores.close: closes the scratch store, and removes its files. */
+/* The callback restore_stores.close: closes a scratch store, and removes its files. */
 static enum err close_scratch(void *arg, struct store *store, struct why *why)
 {
-    const struct site *site = arg;
+    struct site *site = arg;
     store_close(store);
-    return file_remove_tree(site->scratch, why);
+    return file_remove_tree(site->scratch[--site->scratch_count], why);
 }
 
 /* Changes the owner of a file, or of a directory and all its content, to site->owner. Does not follow symbolic
@@ -506,7 +510,8 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     struct site site = {
         .plan = restore_plan(restore), .target = target, .dir = dir, .unfinished = path_in(dir, STORE_UNFINISHED)};
     int lock_fd = -1;
-    site.scratch = path_in(site.unfinished, "scratch");
+    site.scratch[0] = path_in(site.unfinished, "scratch");
+    site.scratch[1] = path_in(site.unfinished, "inner-scratch");
 
     enum err err = find_existing_parent(&site, why);
     if (err == OK)
@@ -528,7 +533,8 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     if (lock_fd >= 0)
         (void)close(lock_fd);
     free(site.unfinished);
-    free(site.scratch);
+    free(site.scratch[0]);
+    free(site.scratch[1]);
     free(site.top_new_dir);
     return err;
 }

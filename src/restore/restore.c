@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Examines the sources of a restore, and makes a plan. After slot.c has written the data of each slot, this file checks
- * the result and turns it into a new cluster. */
+ * the result, and marks it as the beginning of a new cluster. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,7 +10,6 @@
 #include "msg/retention.h"
 #include "restore/restoring.h"
 #include "wire/command.h"
-#include "wire/config.h"
 
 enum { PURGE_PAUSE_MS = 10 };
 
@@ -135,7 +134,8 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
     if (err == OK)
         err = cluster_identity_decode_row(row, &head.cluster, &founders, why);
     else if (err == ERR_NOT_FOUND)
-        err = why_set(why, ERR_WRONG_IDENTITY, "the node has never joined a cluster, and has no data");
+        err =
+            why_set(why, ERR_WRONG_IDENTITY, "the node has never been in a cluster: it is empty, or was only restored");
     else
         err = why_set(why, err, "cannot read the identity of its cluster: %s", err_sentence(err));
     if (err == OK)
@@ -325,10 +325,14 @@ enum err restore_begin(const struct restore_options *options, struct restore **r
 {
     assert(options->sources_count > 0);
     assert(options->sources_count <= RESTORE_SOURCES_MAX);
+    assert(options->part >= 1 && options->part <= options->parts_count && options->parts_count <= CLUSTER_PARTS_MAX);
 
     struct restore *restore = alloc_zero(sizeof(*restore));
     restore->options = *options;
     enum err err = begin_sources(restore, why);
+    if (err == OK && options->parts_count > restore->plan.slot_count)
+        err = why_set(why, ERR_BAD_PARAMETER, "the cluster has only %u slots, which make at most as many parts",
+                      restore->plan.slot_count);
     if (err == OK) {
         restore->replicas = alloc_array(restore->plan.slot_count, sizeof(*restore->replicas));
         restore->newest_damaged_pos = alloc_array(restore->plan.slot_count, sizeof(*restore->newest_damaged_pos));
@@ -400,13 +404,18 @@ static enum err error_of_check(uint32_t slot, const struct msg_check *found, str
 
 /* Verifies the consistency and the digest of every restored slot. The sources' checksums show only that they are
  * undamaged, not that their rows fit together. */
-static enum err check_slots(struct restore *restore, struct store *store, struct why *why)
+static enum err check_slots(const struct fill *fill, struct why *why)
 {
+    struct restore *restore = fill->restore;
+    struct store *store = fill->stores->result;
     struct msg *msg = msg_new(&(struct msg_options){.store = store, .slot_count = restore->plan.slot_count});
     enum err err = OK;
     restore->phase = RESTORE_CHECKING;
 
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
+        if (!cluster_part_has_slot(&fill->part, restore->slot))
+            continue;
+
         struct msg_check found;
         err = msg_recompute_paced(msg, restore->slot, /* snapshot */ NULL, on_check_progress, restore, &found, why);
         if (err == ERR_INTERRUPTED)
@@ -434,46 +443,34 @@ static enum err purge_and_wait(struct store *store, struct store_purge *slots, s
     return err;
 }
 
-/* Writes the rows that make the restored store a cluster of one node, and syncs them. */
-static enum err write_new_cluster(const struct restore *restore, struct store *store,
-                                  const struct restore_target *target, struct why *why)
+/* Writes the rows with which a node brings the slots to a new cluster (node/members/parts.c), and syncs them. The
+ * directory gets no cluster identity, and the slots get no voter, until that cluster begins. */
+static enum err write_part(struct fill *fill, struct why *why)
 {
-    const struct raft_config alone = {.voters_count = 1, .voters = {target->node_id}};
-    const struct members no_members = {0}; /* the identity rows of a restore list no founding members */
-    struct buf config = BUF_INIT, new_identity = BUF_INIT, old_identity = BUF_INIT;
+    struct store *store = fill->stores->result;
     struct store_batch *batch = store_batch_new(store);
+    struct buf row = BUF_INIT;
+    struct codec codec = codec_writer(&row);
+    cluster_part_fields(&codec, &fill->part);
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_PART, buf_bytes(&row));
 
-    /* Slot 0 has the rows about the whole cluster:
-     * - CLUSTER is the identity of the new cluster.
-     * - PREDECESSOR is the identity of the old one. While this row exists, the node makes the other configured nodes
-     *   members of the new cluster when they start.
-     * - UNUSED is a flag ("1"): the new cluster is not in use yet. While it is set, the node exits if it finds the old
-     *   cluster running. */
-    const struct cluster_identity identity = cluster_identity_after_restore(&restore->plan.cluster, &target->cluster);
-    cluster_identity_encode_row(&new_identity, &identity, &no_members);
-    cluster_identity_encode_row(&old_identity, &restore->plan.cluster, &no_members);
-    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_CLUSTER, buf_bytes(&new_identity));
-    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_PREDECESSOR, buf_bytes(&old_identity));
-    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_UNUSED, bytes_of_string("1"));
+    /* Each slot has an empty Raft log after the applied position. RESTORED keeps the slot from serving reads until it
+     * has deleted the messages that have expired in the meantime. */
+    for (uint32_t slot = 0; slot < fill->restore->plan.slot_count; slot++) {
+        if (!cluster_part_has_slot(&fill->part, slot))
+            continue;
 
-    /* The node becomes the only voter of each slot, with an empty Raft log after the applied position. RESTORED
-     * keeps the slot from serving reads until it has deleted the messages that have expired in the meantime. */
-    wire_config_encode(&config, &alone);
-    for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
         assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has skipped this many log indexes */
         store_reset_log(batch, slot, applied.index, applied.term);
         store_put_hard_state(batch, slot, &(struct raftlog_state){.term = applied.term, .commit = applied.index});
-        store_put_config(batch, slot, applied.index, applied.term, buf_bytes(&config));
         store_put_slot_value(batch, slot, STORE_SLOT_RESTORED, bytes_of_string("1"));
     }
 
     enum err err = store_write(store, batch, /* sync */ true, why);
     store_batch_free(batch);
-    buf_done(&config);
-    buf_done(&new_identity);
-    buf_done(&old_identity);
+    buf_done(&row);
     return err;
 }
 
@@ -512,12 +509,13 @@ static enum err mark_expiring_channels(const struct fill *fill, struct why *why)
     struct arena arena;
     enum err err = OK;
     arena_init(&arena);
+    msg_set_began_ms(msg, fill->target->now_ms);
 
     for (uint32_t i = 0; err == OK && i < report->returned_to_count; i++) {
         struct restore_returned *returned = &report->returned_to[i];
         const struct msg_due due = {.channel = returned->channel};
         const struct msg_expired_query query = {.slot = channel_slot(due.channel, slot_count),
-                                                .now_ms = fill->target->cluster.began_ms, /* the time of the restore */
+                                                .now_ms = fill->target->now_ms,
                                                 .channels = &due,
                                                 .count = 1};
 
@@ -549,6 +547,26 @@ static uint64_t known_ms_of_outdated_slots(const struct restore *restore, const 
     return ret;
 }
 
+/* Each slot has its own copy of the cluster's delete jobs, blocked users and retention rules. A slot that was backed up
+ * earlier than the others may lack the latest of these, so this gives the same ones to all slots of the part.
+ * jobs_known_ms says how recent each slot's source is, which shows the jobs that the slot has missed. */
+static enum err spread_to_part(const struct fill *fill, const uint64_t *jobs_known_ms, struct why *why)
+{
+    struct ranges slots = {0};
+    for (uint32_t slot = 0; slot < fill->restore->plan.slot_count; slot++)
+        if (cluster_part_has_slot(&fill->part, slot))
+            ranges_add(&slots, slot, slot);
+
+    const struct msg_spread_options options = {.store = fill->stores->result,
+                                               .slots = &slots,
+                                               .known_ms = jobs_known_ms,
+                                               .now_ms = fill->target->now_ms,
+                                               .hold = fill->restore->options.hold};
+    enum err err = msg_spread_write(fill->spread, &options, &fill->report->spread, why);
+    ranges_done(&slots);
+    return err;
+}
+
 enum err restore_fill(struct restore *restore, const struct restore_stores *stores, const struct restore_target *target,
                       struct restore_report *ret, struct why *why)
 {
@@ -556,7 +574,12 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     assert(target->seq_margin > 0);              /* a gap that avoids reusing the seqs of lost messages */
 
     const struct restore_options *options = &restore->options;
-    struct fill fill = {.restore = restore, .stores = stores, .target = target, .report = ret};
+    struct fill fill = {
+        .restore = restore, .stores = stores, .target = target, .report = ret, .spread = msg_spread_new()};
+    fill.part = (struct cluster_part){.number = options->part,
+                                      .count = options->parts_count,
+                                      .fingerprint = hash64_of_pair(target->seq_margin, options->hold),
+                                      .source = restore->plan.cluster};
     uint64_t *jobs_known_ms = alloc_array(restore->plan.slot_count, sizeof(*jobs_known_ms));
     enum err err = check_undo_slots(restore, why);
 
@@ -570,16 +593,14 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
         /* The operator may have asked for a legal hold. Slot 0 has the existing holds. Check now that the new one can
          * be added, instead of failing after all slots are written. */
         if (err == OK && restore->slot == 0)
-            err = msg_spread_check_hold(stores->result, options->hold, why);
+            err = msg_spread_check_hold(fill.spread, options->hold, why);
     }
     if (ret->known_ms == UINT64_MAX) /* every slot is empty or outdated */
         ret->known_ms = known_ms_of_outdated_slots(restore, ret);
 
-    /* Each slot has its own copy of the cluster's delete jobs, blocked users and retention rules. A slot that was
-     * backed up earlier than the others may lack the latest of these, so msg_spread gives all slots the same ones.
-     * jobs_known_ms says how recent each slot's source is, which shows the jobs that the slot has missed. */
+    ret->fingerprint = fill.part.fingerprint;
     if (err == OK)
-        err = msg_spread(stores->result, jobs_known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
+        err = spread_to_part(&fill, jobs_known_ms, why);
 
     /* If an undo has brought messages back, report the channels in which they would expire at once. Then show the
      * report to the caller, who can stop the restore by returning an error. */
@@ -590,17 +611,18 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     if (err == OK && options->undo != NULL && ret->returned == 0)
         err = why_set(why, ERR_NOT_FOUND, "the undo brings no message back");
 
-    /* Make the result a cluster, remove the bytes of discarded rows from its files, and verify it. */
+    /* Mark the result as a part, remove the bytes of discarded rows from its files, and verify it. */
     if (err == OK)
-        err = write_new_cluster(restore, stores->result, target, why);
+        err = write_part(&fill, why);
     if (err == OK)
         err = store_flush(stores->result, why);
     if (err == OK)
         err = purge_and_wait(stores->result, &fill.slots_to_purge, why);
     if (err == OK)
-        err = check_slots(restore, stores->result, why);
+        err = check_slots(&fill, why);
 
     store_purge_done(&fill.slots_to_purge);
+    msg_spread_free(fill.spread);
     free(jobs_known_ms);
     return err;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the data directory of a new cluster of one node from backups, and from the data directories of stopped nodes.
+/* Builds a data directory with which a new cluster begins, from backups and from the data directories of stopped nodes.
  * README.md has the rules. The sources are not changed, and files are read once from start to end, so they can be
  * pipes.
  *
@@ -58,6 +58,7 @@ struct restore_options {
     const struct restore_source *sources; /* borrowed until restore_free; 1 to RESTORE_SOURCES_MAX */
     uint32_t sources_count;
     uint32_t feature_level;      /* of this build */
+    uint32_t part, parts_count;  /* which slots to write (struct cluster_part); 1 and 1: all */
     const struct msg_undo *undo; /* borrowed; what to take back. May be NULL */
     struct bytes hold; /* borrowed; the name of a new legal hold on all channels (hold_check_name), or empty */
     /* Called at least once for each megabyte. Returns false to end the restore with ERR_INTERRUPTED. May be NULL */
@@ -79,6 +80,7 @@ struct restore_plan {
 
 /* Reads the beginning of each backup, and chooses and verifies a replica of each slot in the directories.
  * Errors: ERR_WRONG_IDENTITY  the sources are of different clusters; ERR_WRONG_FORMAT  they need a newer build;
+ *         ERR_BAD_PARAMETER   there are more parts than slots;
  *         those of backup_read */
 MUST_USE enum err restore_begin(const struct restore_options *options, struct restore **ret, struct why *why);
 const struct restore_plan *restore_plan(const struct restore *restore);
@@ -86,9 +88,9 @@ void restore_free(struct restore *restore); /* NULL is allowed */
 
 /* ---- the new cluster -------------------------------------------------------------------------------- */
 struct restore_target {
-    uint64_t node_id, incarnation;
-    struct cluster_identity cluster; /* a random number and the current time; see cluster_identity_after_restore */
-    uint64_t seq_margin;             /* sequence numbers that each channel skips, to avoid reuse; 1 to 2^61 - 1 */
+    uint64_t incarnation; /* a random number, for the data directory */
+    uint64_t now_ms;      /* since 1970 */
+    uint64_t seq_margin;  /* sequence numbers that each channel skips, to avoid reuse; 1 to 2^61 - 1 */
 };
 
 /* An *outdated* slot: its newest source is damaged, so that an older one has decided. */
@@ -111,12 +113,14 @@ struct restore_returned {
     bool expires;      /* a retention limit or a ttl deletes some of these seqs again when the node starts */
 };
 
-/* restore_report_done frees the members. */
+/* The report is about all slots, and so is the same in every part, except where a member says "of this part".
+ * restore_report_done frees the members. */
 struct restore_report {
     /* Apart from the losses below, the result has every write and delete that was acknowledged before this time. */
     uint64_t known_ms;
-    uint64_t messages, channels;
-    struct ranges empty_slots; /* no source has them */
+    uint64_t messages, channels; /* of this part */
+    uint64_t fingerprint;        /* see struct cluster_part */
+    struct ranges empty_slots;   /* no source has them */
     struct restore_outdated_slot *outdated;
     struct restore_lost_channel *lost;
     uint32_t outdated_count, outdated_capacity, lost_count, lost_capacity;
@@ -124,14 +128,14 @@ struct restore_report {
     struct ranges without_old_records;
 
     /* The results of options.undo. */
-    uint64_t undone, returned;   /* the messages of the undone deletes, and those of them that are back */
-    struct ranges partly_undone; /* slots in which no source has some of them, and a source is damaged */
-    struct restore_returned *returned_to;
-    struct msg_kept *kept; /* all messages that are not back, channel by channel */
+    uint64_t undone, returned;            /* the messages of the undone deletes, and those of them that are back */
+    struct ranges partly_undone;          /* slots in which no source has some of them, and a source is damaged */
+    struct restore_returned *returned_to; /* of this part */
+    struct msg_kept *kept;                /* all messages that are not back, channel by channel */
     uint32_t returned_to_count, returned_to_capacity, kept_count, kept_capacity;
 
-    struct msg_spread_result spread;
-    struct arena arena; /* the arrays above, and their texts */
+    struct msg_spread_result spread; /* jobs_cancelled is of this part */
+    struct arena arena;              /* the arrays above, and their texts */
 };
 
 bool restore_has_losses(const struct restore_report *report);
@@ -140,7 +144,7 @@ void restore_report_done(struct restore_report *report); /* a zeroed report is a
 /* Checks that dir is missing or empty. lost+found and the remains of a killed restore are allowed. Errors:
  * ERR_BAD_PARAMETER, ERR_IO. */
 MUST_USE enum err restore_check_dir(const char *dir, struct why *why);
-/* Creates or fills the data directory `dir`, for the node that `target` describes. Slots without a source stay empty.
+/* Creates or fills the data directory `dir`. Slots without a source stay empty.
  * After an error, the directory is as it was. If the process runs as root, the files get the owner of the directory, or
  * of its parent if it is new. Call it once.
  * *ret must be zeroed, and needs restore_report_done also after an error.
@@ -148,15 +152,16 @@ MUST_USE enum err restore_check_dir(const char *dir, struct why *why);
 MUST_USE enum err restore_into(struct restore *restore, const char *dir, const struct restore_target *target,
                                struct restore_report *ret, struct why *why);
 
-/* The stores of a restore. `open` creates an empty scratch store, in which the log of one replica is applied. `close`
- * closes it, and removes its files. */
+/* The stores of a restore. `open` creates an empty scratch store: for a slot of another part, or to apply the log of
+ * a replica. `close` closes the one that was opened last, and removes its files. */
+enum { RESTORE_SCRATCH_MAX = 2 }; /* scratch stores that are open at a time */
 struct restore_stores {
     struct store *result; /* borrowed; empty */
     enum err (*open)(void *arg, struct store **ret, struct why *why);
     enum err (*close)(void *arg, struct store *store, struct why *why);
     void *arg;
 };
-/* Writes all slots to stores->result, durably, and verifies them. *ret reports what was restored and what was lost.
+/* Writes the slots of the part to stores->result, durably, and verifies them. *ret reports what was restored and what was lost.
  * restore_into calls this once it has created the store in the new data directory.
  * Errors: those of on_report, backup_read and msg_merge_*, but not for damage in a slot of a file
  *         ERR_CORRUPT    the rows of a source are inconsistent

@@ -37,6 +37,8 @@ struct fill {
     const struct restore_stores *stores;
     const struct restore_target *target;
     struct restore_report *report;
+    struct cluster_part part;          /* its fingerprint covers the slots so far */
+    struct msg_spread *spread;         /* owned */
     struct store_purge slots_to_purge; /* slots whose rows were written and then discarded; purged at the end */
 };
 
@@ -57,9 +59,10 @@ void warn_of_damaged_slot(struct restore *restore, const struct restore_source *
                           const char *cause);
 
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
-/* Builds the slot fill->restore->slot in the new store from its sources, and adds the result to the report.
+/* Builds the slot fill->restore->slot from its sources, and adds the result to the report, to the fingerprint and
+ * to fill->spread. A slot of another part is built in a scratch store, and then discarded.
  *
- * *ret_jobs_known_ms gets the result of time_for_missed_jobs, for msg_spread, or 0 if the slot has no source.
+ * *ret_jobs_known_ms gets the result of time_for_missed_jobs, for msg_spread_write, or 0 if the slot has no source.
  *
  * Errors: as restore_fill */
 MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *why);

@@ -20,6 +20,8 @@ struct slot_fill {
     struct fill *fill;
     struct restore *restore;
     uint32_t slot;
+    bool is_kept;                         /* the slot belongs to this part */
+    struct store *store;                  /* the result if is_kept, and otherwise a scratch store */
     struct msg_merge *merge;              /* owned */
     const struct replica *unread_replica; /* NULL: there is none, or it was read */
     struct raft_pos replica_end;          /* the entry up to which its log is applied */
@@ -82,7 +84,11 @@ static void on_lost(struct channel channel, uint64_t count, void *arg)
 /* The merge calls this for a channel into which the undo has brought messages back. Adds it to the report. */
 static void on_returned(struct channel channel, struct range seqs, void *arg)
 {
-    struct restore_report *report = ((const struct slot_fill *)arg)->fill->report;
+    const struct slot_fill *slot = arg;
+    struct restore_report *report = slot->fill->report;
+    if (!slot->is_kept)
+        return;
+
     if (report->returned_to_count == report->returned_to_capacity)
         report->returned_to = arena_grow(&report->arena, report->returned_to, report->returned_to_count,
                                          &report->returned_to_capacity, sizeof(*report->returned_to));
@@ -116,10 +122,12 @@ static void on_kept(const struct msg_kept *kept, void *arg)
 
 static void begin_merge(struct slot_fill *slot)
 {
-    slot->merge = msg_merge_new(&(struct msg_merge_options){.store = slot->fill->stores->result,
+    const struct msg_undo *undo = slot->restore->options.undo;
+    slot->merge = msg_merge_new(&(struct msg_merge_options){.store = slot->store,
                                                             .slot = slot->slot,
                                                             .seq_margin = slot->fill->target->seq_margin,
-                                                            .undo = slot->restore->options.undo,
+                                                            .undo = undo,
+                                                            .drops_messages = !slot->is_kept && undo == NULL,
                                                             .on_lost = on_lost,
                                                             .on_returned = on_returned,
                                                             .on_kept = on_kept,
@@ -131,15 +139,15 @@ static void begin_merge(struct slot_fill *slot)
 static enum err restart_merge(struct slot_fill *slot, struct why *why)
 {
     assert(!slot->has_deciding_source); /* otherwise good rows would be lost: a file is read only once */
-    struct store *store = slot->fill->stores->result;
-    struct store_batch *batch = store_batch_new(store);
+    struct store_batch *batch = store_batch_new(slot->store);
     store_remove_slot_state(batch, slot->slot);
-    enum err err = store_write(store, batch, /* sync */ false, why);
+    enum err err = store_write(slot->store, batch, /* sync */ false, why);
     store_batch_free(batch);
 
     /* The removed rows may include messages that were deleted later, so their bytes must be purged from the files
      * too. */
-    store_purge_add_slot(&slot->fill->slots_to_purge, slot->slot);
+    if (slot->is_kept)
+        store_purge_add_slot(&slot->fill->slots_to_purge, slot->slot);
 
     msg_merge_free(slot->merge);
     begin_merge(slot);
@@ -489,8 +497,10 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
 
     /* The slot has all writes before known_ms. That is at least the time at which the old cluster was created. */
     uint64_t known_ms = MAX(slot->deciding.known_ms, slot->restore->plan.cluster.began_ms);
-    report->messages += result->messages;
-    report->channels += result->channels;
+    if (slot->is_kept) {
+        report->messages += result->messages;
+        report->channels += result->channels;
+    }
     report->undone += result->undone;
     report->returned += result->returned;
     if (result->lacks_old_records) /* no source had the delete records that a differential backup left out */
@@ -511,11 +521,11 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     }
 }
 
-/* Returns the time that msg_spread is to use when it decides whether this slot has missed a delete job.
+/* Returns the time that msg_spread_write is to use when it decides whether this slot has missed a delete job.
  *
  * A delete job must run in every slot, and reaches them all within MSG_JOB_BEGINS_WITHIN_MS, a minute. Suppose that
  * other slots have a job that began at 10:00:00, and this slot, backed up at 10:00:30, has no record of it. Because
- * that time is before 10:01:00, msg_spread assumes that the job had not arrived yet, and begins it here.
+ * that time is before 10:01:00, it assumes that the job had not arrived yet, and begins it here.
  *
  * With lacks_old_records, that assumption is unsafe: the job may have run here, and only its record is missing. A
  * second run would delete newer messages. So return 10:01:30 in that case. The slot then gets only the jobs that began
@@ -525,31 +535,65 @@ static uint64_t time_for_missed_jobs(const struct slot_fill *slot, const struct 
     return slot->deciding.known_ms + (result->lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
 }
 
-enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *why)
+/* Adds what decides the slot's content to the fingerprint, so that parts from different sources do not match. */
+static void add_to_fingerprint(const struct slot_fill *slot, const struct msg_merge_result *result)
 {
-    struct slot_fill slot = {.fill = fill, .restore = fill->restore, .slot = fill->restore->slot};
+    struct buf buf = BUF_INIT;
+    buf_put_le64(&buf, result->fingerprint);
+    buf_put_le64(&buf, slot->highest.term);
+    buf_put_le64(&buf, slot->highest.index);
+    buf_put_le64(&buf, time_for_missed_jobs(slot, result));
+    slot->fill->part.fingerprint = hash64_of_pair(slot->fill->part.fingerprint, buf_bytes(&buf));
+    buf_done(&buf);
+}
+
+static enum err build_slot(struct slot_fill *slot, uint64_t *ret_jobs_known_ms, struct why *why)
+{
     struct msg_merge_result result = {0};
 
-    begin_merge(&slot);
-    enum err err = read_sources(&slot, why);
+    begin_merge(slot);
+    enum err err = read_sources(slot, why);
 
     /* A message id contains the log index of its message, and the old cluster may have gone on after the sources were
      * made. So the new Raft log begins in a new term, far above the indexes of all sources, and no id is used twice. An
      * id has a limited number of bits for the index; BACKUP_INDEX_MAX leaves room in them for the gap. */
-    const struct raft_pos new_log_base = {.term = slot.highest.term + 1,
-                                          .index = slot.highest.index + RESTORE_INDEX_GAP};
-    if (err == OK && slot.highest.index > BACKUP_INDEX_MAX)
-        err = why_set(why, ERR_CONFLICT, "slot %u has no log indexes left", slot.slot);
+    const struct raft_pos new_log_base = {.term = slot->highest.term + 1,
+                                          .index = slot->highest.index + RESTORE_INDEX_GAP};
+    if (err == OK && slot->highest.index > BACKUP_INDEX_MAX)
+        err = why_set(why, ERR_CONFLICT, "slot %u has no log indexes left", slot->slot);
     if (err == OK)
-        err = msg_merge_end(slot.merge, new_log_base, &result, why);
-    msg_merge_free(slot.merge);
+        err = msg_merge_end(slot->merge, new_log_base, &result, why);
+    msg_merge_free(slot->merge);
     if (err != OK)
         return err;
 
-    if (result.needs_purge) /* the merge wrote rows and then removed them; their bytes are still in the files */
-        store_purge_add_slot(&fill->slots_to_purge, slot.slot);
-    report_slot(&slot, &result);
+    /* If the merge wrote rows and then removed them, their bytes are still in the files. */
+    if (result.needs_purge && slot->is_kept)
+        store_purge_add_slot(&slot->fill->slots_to_purge, slot->slot);
+    report_slot(slot, &result);
+    add_to_fingerprint(slot, &result);
 
-    *ret_jobs_known_ms = time_for_missed_jobs(&slot, &result);
-    return OK;
+    *ret_jobs_known_ms = time_for_missed_jobs(slot, &result);
+    return msg_spread_collect(slot->fill->spread, slot->store, slot->slot, why);
+}
+
+enum err fill_slot(struct fill *fill, uint64_t *ret_jobs_known_ms, struct why *why)
+{
+    const struct restore_stores *stores = fill->stores;
+    struct slot_fill slot = {.fill = fill,
+                             .restore = fill->restore,
+                             .slot = fill->restore->slot,
+                             .is_kept = cluster_part_has_slot(&fill->part, fill->restore->slot),
+                             .store = stores->result};
+    if (slot.is_kept)
+        return build_slot(&slot, ret_jobs_known_ms, why);
+
+    enum err err = stores->open(stores->arg, &slot.store, why);
+    if (err != OK)
+        return err;
+    err = build_slot(&slot, ret_jobs_known_ms, why);
+
+    /* An error in closing must not replace an earlier error or its text. */
+    enum err close_err = stores->close(stores->arg, slot.store, err == OK ? why : NULL);
+    return err == OK ? close_err : err;
 }

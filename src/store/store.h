@@ -184,7 +184,7 @@ enum store_slot_key {
     STORE_SLOT_PURGED,        /* see store_put_purged */
     /* The slot is suspect; see store_get_suspect */
     STORE_SLOT_SUSPECT,
-    STORE_SLOT_PREDECESSOR,        /* slot 0: the restored cluster, until all configured nodes are added */
+    STORE_SLOT_PART,               /* slot 0: what a restore has written into this directory: struct cluster_part */
     STORE_SLOT_CONSUMERS,          /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
     STORE_SLOT_RULES,              /* retention rules and legal holds; see msg/apply/expiry.c */
     STORE_SLOT_CURRENT,            /* when this replica was last known to be up to date: struct row_current */
@@ -192,10 +192,9 @@ enum store_slot_key {
     STORE_SLOT_NAME_KEY,           /* the key of pseudonyms (forgotten.h), set by the first FORGET command */
     STORE_SLOT_APPLIED_EVERYWHERE, /* every replica has applied the log up to this index; see msg/apply/proof.c */
     STORE_SLOT_PURGED_EVERYWHERE,  /* every node has purged the deletes up to this log index */
-    STORE_SLOT_SUCCESSOR,          /* slot 0: the address of the cluster for which this node has stopped */
+    STORE_SLOT_SUCCESSOR,          /* slot 0: the name of the node for whose cluster this node has stopped */
     STORE_SLOT_LAST_BACKUP,        /* slot 0: when the last backup and the last full one ended, le64 each */
     STORE_SLOT_NAMES_REMOVED,      /* purge marker: user rows or blocks were removed, whose keys have names */
-    STORE_SLOT_UNUSED,             /* slot 0: a restored node is unused, or was turned away; see members/restored.c */
     STORE_SLOT_ERASED,             /* see store_put_purged */
     STORE_SLOT_ERASED_EVERYWHERE,  /* every node has purged the erasures up to this log index */
     STORE_SLOT_VALUES_REPLACED,    /* purge marker: a slot value was replaced, and may have had a name */

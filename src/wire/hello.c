@@ -74,8 +74,10 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_string(codec, hello->name, sizeof(hello->name));
     codec_string(codec, hello->to_name, sizeof(hello->to_name));
 
-    codec_u8(codec, &hello->standing.stage, CLUSTER_STAGES - 1);
+    codec_bool(codec, &hello->standing.is_stopped);
+    codec_bool(codec, &hello->standing.is_alone);
     codec_bool(codec, &hello->standing.is_living);
+    cluster_part_fields(codec, &hello->part);
 
     codec_check(codec, is_valid_hello(hello));
 }

@@ -31,14 +31,15 @@ struct hello {
     uint8_t nonce[HELLO_NONCE_BYTES];         /* random number of this start */
     uint32_t feature_level;                   /* of the build (level.h) */
     uint32_t slot_count;
-    struct cluster_identity identity;        /* none: the data directory of the sender is empty */
+    struct cluster_identity identity;        /* none: the sender belongs to no cluster yet */
     struct bytes cluster_id;                 /* borrowed; 1-128 bytes, printable UTF-8 */
     struct bytes peer_address, http_address; /* borrowed; may be empty; printable UTF-8 */
     struct bytes software, zone;             /* borrowed: version of the build, zone of the node; may be empty */
     /* Borrowed: the sender's earlier starts, newest first. Each is given by the first HELLO_START_BYTES of its
      * nonce. */
     struct bytes starts;
-    struct cluster_standing standing; /* the current stage of the sender's cluster */
+    struct cluster_standing standing;
+    struct cluster_part part; /* what a restore has written into the sender's data directory */
 };
 
 struct hello_reply {

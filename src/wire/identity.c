@@ -100,6 +100,28 @@ void cluster_identity_fields(struct codec *codec, struct cluster_identity *ident
     CODEC_NUMBERS(codec, &identity->began_ms);
 }
 
+bool cluster_part_has_slot(const struct cluster_part *part, uint32_t slot)
+{
+    return part->count > 0 && slot % part->count == part->number - 1;
+}
+
+bool cluster_part_is_related(const struct cluster_part *part, const struct cluster_identity *identity)
+{
+    return cluster_identity_is_same(&part->source, identity) || cluster_identity_is_relative(&part->source, identity);
+}
+
+void cluster_part_fields(struct codec *codec, struct cluster_part *part)
+{
+    codec_u32(codec, &part->count, CLUSTER_PARTS_MAX);
+    if (part->count == 0)
+        return;
+
+    codec_u32(codec, &part->number, part->count);
+    CODEC_NUMBERS(codec, &part->fingerprint);
+    cluster_identity_fields(codec, &part->source);
+    codec_check(codec, part->number > 0 && !cluster_identity_is_none(&part->source));
+}
+
 void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity,
                                  const struct members *founders)
 {

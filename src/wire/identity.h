@@ -18,17 +18,20 @@ struct cluster_identity {
 };
 
 /* Two clusters are *relatives* if restores have made them from one cluster. When they meet, one of them must stop. The
- * stage says how far a cluster has come, and helps to decide which one (node/members/restored.c). */
-enum cluster_stage {
-    CLUSTER_UNUSED,      /* an empty data directory, or restored and neither written to nor joined by another node */
-    CLUSTER_STOPPED,     /* the node has stopped for a relative, or was turned away by one and is still alone */
-    CLUSTER_ALONE,       /* restored and written to, but no other node has joined */
-    CLUSTER_ESTABLISHED, /* any other cluster */
-    CLUSTER_STAGES
-};
+ * standings of their nodes decide which one (node/members/restored.c). */
 struct cluster_standing {
-    uint8_t stage;  /* enum cluster_stage */
-    bool is_living; /* the node has been serving with a majority of its members for some time */
+    bool is_stopped; /* the node has stopped for a relative */
+    bool is_alone;   /* it is the only member of its cluster */
+    bool is_living;  /* it has been serving with a majority of its members for some time */
+};
+
+/* The slots that a restore has written into one data directory: part `number` of `count`. A restore in one piece is
+ * part 1 of 1. The directory belongs to no cluster until one begins with all parts (node/members/parts.c). */
+enum { CLUSTER_PARTS_MAX = MEMBERS_LIVE_MAX };
+struct cluster_part {
+    uint32_t number, count;         /* 1 <= number <= count <= CLUSTER_PARTS_MAX; both 0: there was no restore */
+    uint64_t fingerprint;           /* a hash of what the sources and options give for all slots; equal in all parts */
+    struct cluster_identity source; /* the cluster of the sources */
 };
 
 bool cluster_identity_is_none(const struct cluster_identity *identity);
@@ -55,8 +58,14 @@ struct cluster_identity_text cluster_identity_text(const struct cluster_identity
 /* Encodes or decodes an identity as a part of another format. */
 void cluster_identity_fields(struct codec *codec, struct cluster_identity *identity);
 
-/* Encodes the slot value STORE_SLOT_CLUSTER. If this node has founded the cluster together with other nodes that had no
- * data, `founders` is the table of these first members. It is empty if the cluster began with existing data, or if this
+/* Returns whether the part has the slot. False if there was no restore. */
+bool cluster_part_has_slot(const struct cluster_part *part, uint32_t slot);
+/* Returns whether the part was restored from this cluster, or from a relative of it. */
+bool cluster_part_is_related(const struct cluster_part *part, const struct cluster_identity *identity);
+/* Encodes or decodes a part: in a HELLO, or as the slot value STORE_SLOT_PART. */
+void cluster_part_fields(struct codec *codec, struct cluster_part *part);
+
+/* Encodes the slot value STORE_SLOT_CLUSTER. `founders` is the table with which the cluster began. It is empty if this
  * node was added later. */
 void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity,
                                  const struct members *founders);

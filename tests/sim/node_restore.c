@@ -244,7 +244,7 @@ static uint64_t claimed_ms(const struct memrestore *restore, slot_id slot)
 
 static void restore_and_check(struct world *world, const struct restore_source *sources, uint32_t count)
 {
-    const struct restore_target target = {1, 1, {{0xff}, world_true_ms(world)}, RESTORE_SEQ_MARGIN};
+    const struct restore_target target = {1, world_true_ms(world), RESTORE_SEQ_MARGIN};
     struct witness *witness = world->sim->witness;
     struct memrestore restore;
     if (memrestore_run(sources, count, &target, NULL, &restore) != OK) {

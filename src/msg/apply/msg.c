@@ -60,6 +60,11 @@ struct msg *msg_new(const struct msg_options *options)
     return msg;
 }
 
+void msg_set_began_ms(struct msg *msg, uint64_t began_ms)
+{
+    atomic_store(&msg->began_ms, began_ms);
+}
+
 void msg_free(struct msg *msg)
 {
     if (msg == NULL)

@@ -118,6 +118,7 @@ struct msg {
      * read of the store. */
     pthread_mutex_t heads_lock;
     atomic_uint_fast64_t heads_epoch; /* rises when the rows of a slot are replaced, so that log indexes can repeat */
+    atomic_uint_fast64_t began_ms;    /* msg_set_began_ms */
 
     /* Only for the disk thread: */
     struct slot **slots;     /* owned; NULL: not loaded yet */

@@ -65,13 +65,15 @@ struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel 
 static void put_message(struct msg_merge *merge, const struct backup_row *row)
 {
     const struct store_row *decoded = &row->decoded;
+    merge_add_hash(merge, row->hash);
+    merge->result.messages++;
+    if (merge->options.drops_messages)
+        return;
+
     store_batch_put_raw(merge->batch, STORE_MESSAGES, row->raw.key, row->raw.value);
     store_put_ttl(merge->batch, decoded->slot, decoded->channel, decoded->number, &decoded->message);
     if (decoded->message.edit.log_index != 0)
         store_put_edit(merge->batch, decoded->slot, decoded->channel, decoded->number, &decoded->message.edit);
-
-    merge_add_hash(merge, row->hash);
-    merge->result.messages++;
 }
 
 /* Writes a row other than a message or a channel, and adds it to the digest and to the slot's counts. A dedup row is
@@ -468,6 +470,7 @@ bool msg_merge_needs_source(const struct msg_merge *merge)
 struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
 {
     assert(options->seq_margin <= SEQ_BASE_MAX);
+    assert(!options->drops_messages || options->undo == NULL);
     struct msg_merge *merge = alloc_zero(sizeof(*merge));
     merge->options = *options;
     merge->batch = store_batch_new(options->store);
@@ -488,6 +491,17 @@ static void put_slot_value_and_clear(struct msg_merge *merge, enum store_slot_ke
     buf_clear(value);
 }
 
+/* Returns a hash of the rows that the sources have given, and of the messages that they have revoked. Call it before
+ * channels_finish, whose changes of the digest depend on the messages in the store. */
+static uint64_t fingerprint_of(const struct msg_merge *merge)
+{
+    uint64_t ret = merge->digest.low;
+    const struct listed_channel *first = merge->decider == NULL ? NULL : merge->decider->channels;
+    for (const struct listed_channel *channel = first; channel != NULL; channel = channel->next)
+        ret += hash64_of_pair(ranges_size(&channel->merged->revoked), channel->name.id);
+    return ret;
+}
+
 enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret, struct why *why)
 {
     assert(merge->source == NULL);
@@ -506,6 +520,7 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     merge->result.lacks_old_records |= merge->complete_after > 0;
 
     enum err err = merge->undo == NULL ? OK : undo_end(merge, why);
+    merge->result.fingerprint = fingerprint_of(merge);
     if (err == OK && merge->decider != NULL)
         err = channels_finish(merge, why);
     if (err != OK)

@@ -7,6 +7,7 @@
  * most advanced state in any slot is the newest. A first pass finds it, and a second pass writes it. */
 #include <stdlib.h>
 
+#include "base/alloc.h"
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
 #include "msg/backup.h"
@@ -22,16 +23,16 @@ struct spread_job {
     bool is_counted;            /* in result.jobs_cancelled */
 };
 
-struct spread {
-    struct store *store;       /* borrowed */
-    struct store_batch *batch; /* owned */
-    struct arena arena;        /* owned; the jobs and the rules */
-    struct map *by_id;         /* owned; of the jobs */
+struct msg_spread {
+    struct arena arena; /* owned; the jobs and the rules */
+    struct map *by_id;  /* owned; of the jobs */
     struct spread_job *jobs, **jobs_tail;
     struct retention_rules rules;
-    uint64_t now_ms;
     struct msg_spread_result result;
-    /* The current slot of the second pass: */
+    /* The second pass, and its current slot: */
+    struct store *store;       /* borrowed */
+    struct store_batch *batch; /* owned */
+    uint64_t now_ms;
     uint32_t slot;
     struct row_applied applied;
 };
@@ -47,7 +48,7 @@ static bool has_whole_selection(const struct row_delete_job *row)
 }
 
 /* First pass: merges one slot's row of a job into what is known about the job. */
-static void collect_job(struct spread *spread, const struct row_delete_job *row)
+static void collect_job(struct msg_spread *spread, const struct row_delete_job *row)
 {
     struct spread_job *job = map_find(spread->by_id, row->job);
     bool is_new = job == NULL;
@@ -90,22 +91,23 @@ static enum err read_jobs(struct store *store, uint32_t slot, struct arena *aren
 }
 
 /* First pass: merges the state of one slot into `spread`, which keeps the highest seq base, the newest rules, and all
- * jobs. The caller clears `scratch` after each slot. */
-static enum err collect_slot_state(struct spread *spread, uint32_t slot, struct arena *scratch, struct why *why)
+ * jobs. `scratch` is for rows that are not kept. */
+static enum err collect_slot_state(struct msg_spread *spread, struct store *store, uint32_t slot, struct arena *scratch,
+                                   struct why *why)
 {
     struct slot_state state;
     struct retention_rules rules;
     struct job_rows jobs;
-    enum err err = slot_read_state(spread->store, /* snapshot */ NULL, slot, &state, why);
+    enum err err = slot_read_state(store, /* snapshot */ NULL, slot, &state, why);
     if (err == OK)
-        err = rules_read(spread->store, /* snapshot */ NULL, slot, scratch, &rules, why);
+        err = rules_read(store, /* snapshot */ NULL, slot, scratch, &rules, why);
 
     /* Rules that are newer than all before are read again, into the arena that outlives this slot. */
     if (err == OK && rules.revision > spread->rules.revision)
-        err = rules_read(spread->store, /* snapshot */ NULL, slot, &spread->arena, &spread->rules, why);
+        err = rules_read(store, /* snapshot */ NULL, slot, &spread->arena, &spread->rules, why);
 
     if (err == OK)
-        err = read_jobs(spread->store, slot, scratch, &jobs, why);
+        err = read_jobs(store, slot, scratch, &jobs, why);
     if (err != OK)
         return err;
 
@@ -118,7 +120,7 @@ static enum err collect_slot_state(struct spread *spread, uint32_t slot, struct 
 /* Adds the row of a job to the batch, marked as changed now. Advances the current slot's applied index by one and
  * updates its digest, both in spread->applied, which update_slot writes at its end. old: the row that is replaced, or
  * NULL if the job is new in this slot. */
-static void put_job(struct spread *spread, const struct row_delete_job *old, struct row_delete_job row)
+static void put_job(struct msg_spread *spread, const struct row_delete_job *old, struct row_delete_job row)
 {
     /* An ended job does not run again, and a block that was lifted does not return. */
     assert(old == NULL || old->state == DELETE_JOB_RUNNING || row.state == old->state);
@@ -148,7 +150,7 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
 }
 
 /* Applies to this slot's row of a job the changes that other slots have: its cancellation, or the end of its block. */
-static void update_job(struct spread *spread, const struct spread_job *job, const struct row_delete_job *old)
+static void update_job(struct msg_spread *spread, const struct spread_job *job, const struct row_delete_job *old)
 {
     struct row_delete_job row = *old;
     row.blocks = job->blocks_everywhere;
@@ -166,7 +168,7 @@ static void update_job(struct spread *spread, const struct spread_job *job, cons
  * - It was cancelled in another slot.
  * - No slot has its whole selection any more, so it is unknown what to delete. Calling the job done would let the
  *   cluster certify an erasure that has not happened in this slot. */
-static void begin_job(struct spread *spread, struct spread_job *job)
+static void begin_job(struct msg_spread *spread, struct spread_job *job)
 {
     bool can_run = has_whole_selection(&job->row) && !job->is_cancelled_anywhere;
     struct row_delete_job row = {.state = can_run ? DELETE_JOB_RUNNING : DELETE_JOB_CANCELLED,
@@ -192,7 +194,8 @@ static void begin_job(struct spread *spread, struct spread_job *job)
 }
 
 /* Replaces a slot value of the current slot, and updates the digest. */
-static enum err put_slot_value(struct spread *spread, enum store_slot_key key, const struct buf *new, struct why *why)
+static enum err put_slot_value(struct msg_spread *spread, enum store_slot_key key, const struct buf *new,
+                               struct why *why)
 {
     struct store_value old_buffer;
     struct bytes old = BYTES_NONE;
@@ -211,7 +214,7 @@ static enum err put_slot_value(struct spread *spread, enum store_slot_key key, c
 }
 
 /* Second pass: writes the highest seq base, and the newest retention rules if there are any, to the current slot. */
-static enum err put_seq_base_and_rules(struct spread *spread, struct why *why)
+static enum err put_seq_base_and_rules(struct msg_spread *spread, struct why *why)
 {
     struct buf value = BUF_INIT;
     buf_put_le64(&value, spread->result.seq_base);
@@ -228,7 +231,7 @@ static enum err put_seq_base_and_rules(struct spread *spread, struct why *why)
 
 /* Second pass: writes the newest seq base, rules and jobs to the current slot. known_ms: the restored slot has the
  * changes that were made up to this time. */
-static enum err update_slot(struct spread *spread, uint64_t known_ms, struct arena *scratch, struct why *why)
+static enum err update_slot(struct msg_spread *spread, uint64_t known_ms, struct arena *scratch, struct why *why)
 {
     struct job_rows jobs;
     enum err err = store_get_applied(spread->store, /* snapshot */ NULL, spread->slot, &spread->applied);
@@ -269,8 +272,12 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
     return store_write(spread->store, spread->batch, /* sync */ false, why);
 }
 
-static enum err check_can_add_hold(const struct holds *holds, struct bytes name, struct why *why)
+enum err msg_spread_check_hold(const struct msg_spread *spread, struct bytes name, struct why *why)
 {
+    const struct holds *holds = &spread->rules.holds;
+    if (name.len == 0)
+        return OK;
+
     bool exists;
     (void)holds_find(holds, name, &exists);
     if (exists)
@@ -284,27 +291,12 @@ static enum err check_can_add_hold(const struct holds *holds, struct bytes name,
     return OK;
 }
 
-enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct why *why)
-{
-    if (hold.len == 0)
-        return OK;
-
-    struct arena arena;
-    struct retention_rules rules;
-    arena_init(&arena);
-    enum err err = rules_read(store, /* snapshot */ NULL, /* slot */ 0, &arena, &rules, why);
-    if (err == OK)
-        err = check_can_add_hold(&rules.holds, hold, why);
-    arena_done(&arena);
-    return err;
-}
-
 /* For `lethed restore --hold`: adds a legal hold on all channels to the rules that the second pass writes to every
  * slot. So the hold is in force before the restored node can delete anything. */
-static enum err add_hold(struct spread *spread, struct bytes name, struct why *why)
+static enum err add_hold(struct msg_spread *spread, struct bytes name, uint64_t set_ms, struct why *why)
 {
     struct retention_rules *rules = &spread->rules;
-    enum err err = check_can_add_hold(&rules->holds, name, why);
+    enum err err = msg_spread_check_hold(spread, name, why);
     if (err != OK)
         return err;
 
@@ -313,49 +305,70 @@ static enum err add_hold(struct spread *spread, struct bytes name, struct why *w
     /* A hold without a channel filter covers all channels. */
     const struct hold hold = {.name = name,
                               .reason = bytes_of_string("set by lethed restore --hold"),
-                              .set_ms = spread->now_ms,
+                              .set_ms = set_ms,
                               .revision = rules->revision};
     assert(hold_check(&hold, NULL) == OK);
     rules->holds = holds_with(&rules->holds, &hold, &spread->arena);
     return OK;
 }
 
-enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct bytes hold,
-                    struct msg_spread_result *ret, struct why *why)
+/* Makes the rules those of a restored cluster. Every part of a restore must get the same result, so no clock is used:
+ * the hold counts as set at the time of the newest slot. */
+static enum err finish_rules(struct msg_spread *spread, const struct msg_spread_options *options, struct why *why)
 {
-    struct spread spread = {.store = store, .batch = store_batch_new(store), .by_id = map_new(), .now_ms = now_ms};
+    /* A restored channel could reach its limit max_idle only because the backup lacks its last messages. */
+    for (uint32_t i = 0; i < spread->rules.count; i++)
+        spread->rules.is_restored |= spread->rules.items[i].limits.max_idle_ms != 0;
+
+    uint64_t newest_ms = 0;
+    for (uint32_t slot = 0; slot < store_identity(options->store)->slot_count; slot++)
+        newest_ms = MAX(newest_ms, options->known_ms[slot]);
+    return options->hold.len == 0 ? OK : add_hold(spread, options->hold, newest_ms, why);
+}
+
+struct msg_spread *msg_spread_new(void)
+{
+    struct msg_spread *spread = alloc_zero(sizeof(*spread));
+    spread->by_id = map_new();
+    spread->jobs_tail = &spread->jobs;
+    arena_init(&spread->arena);
+    return spread;
+}
+
+void msg_spread_free(struct msg_spread *spread)
+{
+    map_free(spread->by_id, NULL);
+    arena_done(&spread->arena);
+    free(spread);
+}
+
+enum err msg_spread_collect(struct msg_spread *spread, struct store *store, uint32_t slot, struct why *why)
+{
     struct arena scratch;
-    uint32_t slot_count = store_identity(store)->slot_count;
-    enum err err = OK;
-    spread.jobs_tail = &spread.jobs;
-    arena_init(&spread.arena);
     arena_init(&scratch);
+    enum err err = collect_slot_state(spread, store, slot, &scratch, why);
+    arena_done(&scratch);
+    return err;
+}
 
-    /* First pass: find the newest state. */
-    for (uint32_t slot = 0; err == OK && slot < slot_count; slot++) {
-        err = collect_slot_state(&spread, slot, &scratch, why);
+enum err msg_spread_write(struct msg_spread *spread, const struct msg_spread_options *options,
+                          struct msg_spread_result *ret, struct why *why)
+{
+    struct arena scratch;
+    arena_init(&scratch);
+    spread->store = options->store;
+    spread->batch = store_batch_new(options->store);
+    spread->now_ms = options->now_ms;
+
+    enum err err = finish_rules(spread, options, why);
+    for (; err == OK && spread->slot < store_identity(options->store)->slot_count; spread->slot++) {
+        if (ranges_has(options->slots, spread->slot))
+            err = update_slot(spread, options->known_ms[spread->slot], &scratch, why);
         arena_clear(&scratch);
     }
 
-    /* A restored channel could reach its limit max_idle only because the backup lacks its last messages. So set
-     * restored_ms, which makes the idle time start again now. */
-    for (uint32_t i = 0; i < spread.rules.count; i++)
-        if (spread.rules.items[i].limits.max_idle_ms != 0)
-            spread.rules.restored_ms = MAX(spread.rules.restored_ms, now_ms);
-
-    if (err == OK && hold.len > 0)
-        err = add_hold(&spread, hold, why);
-
-    /* Second pass: write it to each slot. */
-    for (; err == OK && spread.slot < slot_count; spread.slot++) {
-        err = update_slot(&spread, known_ms[spread.slot], &scratch, why);
-        arena_clear(&scratch);
-    }
-
-    *ret = spread.result;
-    store_batch_free(spread.batch);
-    map_free(spread.by_id, NULL);
-    arena_done(&spread.arena);
+    *ret = spread->result;
+    store_batch_free(spread->batch);
     arena_done(&scratch);
     return err;
 }

@@ -110,7 +110,7 @@ static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *
     case STORE_SLOT_NAMES_REMOVED:
     case STORE_SLOT_PURGED:
     case STORE_SLOT_SUSPECT:
-    case STORE_SLOT_PREDECESSOR:
+    case STORE_SLOT_PART:
     case STORE_SLOT_CONSUMERS:
     case STORE_SLOT_RULES:
     case STORE_SLOT_CURRENT:
@@ -120,7 +120,6 @@ static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *
     case STORE_SLOT_PURGED_EVERYWHERE:
     case STORE_SLOT_SUCCESSOR:
     case STORE_SLOT_LAST_BACKUP:
-    case STORE_SLOT_UNUSED:
     case STORE_SLOT_ERASED:
     case STORE_SLOT_ERASED_EVERYWHERE:
     case STORE_SLOT_VALUES_REPLACED:

@@ -136,6 +136,7 @@ enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct
     /* Read the epoch before taking the snapshot. Otherwise an install between the two steps would give the view the old
      * rows with the new epoch. */
     *ret = (struct view){.store = msg->store, .slot = slot, .heads_epoch = atomic_load(&msg->heads_epoch)};
+    ret->began_ms = atomic_load(&msg->began_ms);
     ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
     store_value_init(&ret->scratch);

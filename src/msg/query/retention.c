@@ -34,7 +34,7 @@ struct limits_plan {
     struct view *view; /* first_seq, last_seq and totals must be loaded */
     uint64_t now_ms;
     struct retention limits;
-    uint64_t restored_ms;  /* of the last restore from a backup; see idle_since_ms */
+    bool is_restored;      /* of the rules; see idle_since_ms */
     bool protects_imports; /* a channel that was created or imported lately is not idle; see is_idle */
 
     uint64_t through_seq; /* delete messages up to this seq; 0: none */
@@ -288,12 +288,13 @@ static enum err plan_max_bytes(struct limits_plan *plan, struct why *why)
 }
 
 /* Returns the time since which the channel counts as idle, for the limit max_idle: normally that of its last message.
- * But a restore from a backup may have lost later messages, so the result is never before the last restore. */
+ * But a restore from a backup may have lost later messages, so the result is never before the restored cluster
+ * began. */
 static uint64_t idle_since_ms(const struct limits_plan *plan)
 {
     const struct view *view = plan->view;
     uint64_t since_ms = view->last_timestamp_ms != 0 ? view->last_timestamp_ms : view->row.created_ms;
-    return MAX(since_ms, plan->restored_ms);
+    return plan->is_restored ? MAX(since_ms, view->began_ms) : since_ms;
 }
 
 /* Returns whether the channel is over the limit max_idle. If it will be later, lowers plan->due_ms to that time. */
@@ -393,7 +394,7 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
     struct limits_plan plan = {.view = view,
                                .now_ms = checker->query->now_ms,
                                .limits = limits,
-                               .restored_ms = checker->ret->rules.restored_ms,
+                               .is_restored = checker->ret->rules.is_restored,
                                .protects_imports = true};
 
     enum err err = view_load_bounds(view, why);
@@ -688,7 +689,7 @@ static enum err count_rule_in_channel(struct view *view, const struct msg_rules_
                                       struct why *why)
 {
     struct limits_plan plan = {
-        .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
+        .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .is_restored = ret->rules.is_restored};
     enum err err = make_plan(&plan, why);
     if (err != OK || !deletes_something(&plan))
         return err;
@@ -808,7 +809,7 @@ static enum err count_lifted_channel(struct lift_count *lift, bool may_have_ttl_
     struct limits_plan plan = {.view = view,
                                .now_ms = lift->query->now_ms,
                                .limits = retention_of(&counts->rules, view->channel, own_limits(&view->row)),
-                               .restored_ms = counts->rules.restored_ms};
+                               .is_restored = counts->rules.is_restored};
     if (retention_is_none(&plan.limits) && !may_have_ttl_rows)
         return OK;
 

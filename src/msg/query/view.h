@@ -22,6 +22,7 @@ struct view {
     struct channel channel; /* borrowed */
     struct row_applied applied;
     uint64_t heads_epoch; /* msg->heads_epoch just before the snapshot; for view_move_cached */
+    uint64_t began_ms;    /* msg_set_began_ms */
     bool exists;
     struct row_channel row;
     uint64_t first_seq, last_seq, last_timestamp_ms;

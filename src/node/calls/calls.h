@@ -19,9 +19,8 @@ typedef void call_handler(struct group *group, struct node_call *call);
 
 /* Creates node->calls; node->groups must exist. table is borrowed, and has a handler for each enum node_call_kind. */
 void calls_new(struct node *node, call_handler *const *table);
-void calls_free(struct node *node); /* call calls_end first */
-/* Starts the calls that other threads have queued. Returns whether one of them is a command. */
-bool calls_take(struct node *node);
+void calls_free(struct node *node);   /* call calls_end first */
+void calls_take(struct node *node);   /* starts the calls that other threads have queued */
 void checked_turn(struct node *node); /* resumes the calls whose rows were prefetched; call it after reads_turn */
 /* Does the periodic work for calls, such as retrying those that wait for a leader. Call it at each Raft tick. */
 void calls_tick(struct node *node);

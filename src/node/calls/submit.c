@@ -63,6 +63,11 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
     if (err != OK)
         return refuse(call, err, /* text */ NULL, why);
 
+    /* Until its cluster begins, a restored node takes only an invitation, and the questions of an operator. */
+    bool is_waiting = node->is_restored && atomic_load(&node->history) == 0;
+    if (is_waiting && call->kind != NODE_CALL_ANNOUNCE && call->kind != NODE_CALL_QUESTION)
+        return refuse(call, ERR_UNREADY, "the restored cluster has not begun: GET /readyz says why", why);
+
     /* The nodes in the setting 'cluster.members' have data of different clusters. A write here might go to the wrong
      * cluster. */
     if (call->kind == NODE_CALL_COMMAND && atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
@@ -120,20 +125,15 @@ enum err node_submit(struct node *node, struct node_call *call, struct why *why)
     return OK;
 }
 
-bool calls_take(struct node *node)
+void calls_take(struct node *node)
 {
     struct calls *calls = node->calls;
     query_start_waiting(node);
     if (!queue_pop_all(calls->queue, &calls->taken))
-        return false;
+        return;
 
-    bool has_write = false;
-    for (size_t i = 0; i < calls->taken.count; i++) {
-        struct node_call *call = calls->taken.items[i];
-        has_write |= call->kind == NODE_CALL_COMMAND;
-        route_call(node, call);
-    }
-    return has_write;
+    for (size_t i = 0; i < calls->taken.count; i++)
+        route_call(node, calls->taken.items[i]);
 }
 
 void calls_tick(struct node *node)

@@ -6,12 +6,15 @@
  * member table (revision 0), which also gives the first Raft configuration of each slot. A blank node that is invited
  * (announce.c) looks up its id in the table by name.
  *
+ * A restored node is a blank node that brings slots (parts.c).
+ *
  * Nodes that lost their disks cannot create a second cluster. A node in 'cluster.members' that still has data prevents
  * that: if it is reachable, it is not blank, and otherwise not all nodes are connected. A member outside that list
  * prevents a second cluster as soon as it connects (grow.c). */
 #include <stdio.h>
 #include <string.h>
 
+#include "msg/msg.h"
 #include "node/disk/disk.h"
 #include "node/health/fail.h"
 #include "node/jobs/jobs.h"
@@ -52,11 +55,12 @@ static void set_id(struct node *node, node_id id)
     jobs_set_self(node->job_table, id);
 }
 
-/* Lets other threads see the id of the cluster's history, by which readers notice a restore (node_history). The id is
- * a part of the cluster identity, so call this whenever that is set. */
-static void publish_history_id(struct node *node)
+/* Lets other threads see the id of the cluster's history, by which readers notice a restore (node_history), and the
+ * time at which the cluster began. Call this whenever the cluster identity is set. */
+static void publish_identity(struct node *node)
 {
     atomic_store(&node->history, cluster_identity_history(&node->membership->identity));
+    msg_set_began_ms(node->msg, node->membership->identity.began_ms);
 }
 
 /* Stores the cluster identity, the first member table and this node's id, and syncs them to disk. Afterwards the
@@ -76,6 +80,7 @@ static enum err save_membership(struct node *node, const struct cluster_identity
     store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_CLUSTER, buf_bytes(&encoded));
     if (table != NULL && table->revision > 0)
         table_put(batch, table);
+    parts_put_configs(node, batch);
 
     FAILPOINT("members.begin");
     enum err err = store_write(node->store, batch, /* sync */ true, why);
@@ -108,7 +113,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     enum err err = save_membership(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
-        publish_history_id(node);
+        publish_identity(node);
         members_done(&membership->first);
         membership->first = *first;
         *first = (struct members){0};
@@ -134,6 +139,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     replace_alarm_if_replacing(node);
 }
 
+/* Makes the identity of a new cluster. A restored cluster becomes a relative of the one that its sources are from. */
 static struct cluster_identity new_identity(const struct node *node)
 {
     struct cluster_identity ret = {.began_ms = node_time_ms(node)};
@@ -142,20 +148,19 @@ static struct cluster_identity new_identity(const struct node *node)
         uint64_t random = node->options.trusts_founders ? 1 : node->world.random_u64(node->world.arg);
         memcpy(ret.id + i, &random, sizeof(random));
     }
-    return ret;
+
+    const struct cluster_part *part = parts_find_any(node);
+    return part == NULL ? ret : cluster_identity_after_restore(&part->source, &ret);
 }
 
 /* ---- at the start ---------------------------------------------------------------------------- */
 
-/* Reads a cluster identity, and the first member table that is stored with it, from slot 0. `key` is STORE_SLOT_CLUSTER
- * for this cluster, or STORE_SLOT_PREDECESSOR for the one from which it was restored. */
-static enum err read_identity(struct store *store, enum store_slot_key key, struct cluster_identity *ret,
-                              struct members *ret_first, struct why *why)
+enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struct members *ret_first, struct why *why)
 {
     struct store_value value;
     struct bytes encoded;
     store_value_init(&value);
-    enum err err = store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, key, &value, &encoded);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_CLUSTER, &value, &encoded);
     if (err == OK)
         err = cluster_identity_decode_row(encoded, ret, ret_first, why);
     else if (err != ERR_NOT_FOUND)
@@ -164,44 +169,27 @@ static enum err read_identity(struct store *store, enum store_slot_key key, stru
     return err;
 }
 
-enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struct members *ret_first, struct why *why)
-{
-    return read_identity(store, STORE_SLOT_CLUSTER, ret, ret_first, why);
-}
-
-/* Finds out whether a restore from a backup has made this data directory. Such a node may still have to add the other
- * nodes (grow.c). A restore leaves the identity of the old cluster in the store; only its presence matters here. */
-static enum err read_is_restored(struct node *node, struct why *why)
-{
-    struct members unused_table = {0};
-    struct cluster_identity predecessor;
-    enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &predecessor, &unused_table, why);
-    members_done(&unused_table);
-    node->membership->growth.is_growing_after_restore = err == OK;
-    return err == ERR_NOT_FOUND ? OK : err;
-}
-
 enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
 
-    enum err err = read_is_restored(node, why);
+    enum err err = parts_boot(node, why);
     if (err != OK)
         return err;
 
     /* Normally the node already belongs to a cluster, and needs only its stored identity and id. ERR_NOT_FOUND means
      * that it is blank. */
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
-    publish_history_id(node);
+    publish_identity(node);
     if (err == OK)
         set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
         return err;
 
     /* The data directory is blank. With other nodes in 'cluster.members', it stays so until they have connected. Tests
-     * skip that wait with trusts_founders. */
+     * skip that wait with trusts_founders. A restored node always leaves the decision to bootstrap_tick. */
     bool may_create_now = node->options.members_count == 1 || node->options.trusts_founders;
-    if (!may_create_now)
+    if (!may_create_now || node->is_restored)
         return OK;
 
     /* Create the cluster: list its members, assign the slots to them, and give it an identity. */
@@ -209,11 +197,11 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
     membership->identity = new_identity(node);
-    publish_history_id(node);
+    publish_identity(node);
     return save_membership(node, &membership->identity, &membership->first, /* table */ NULL, why);
 }
 
-/* ---- several empty nodes --------------------------------------------------------------------- */
+/* ---- several blank nodes --------------------------------------------------------------------- */
 
 /* Whether this node's name sorts first in 'cluster.members'. All nodes sort that list by name. */
 static bool is_first_by_name(const struct node *node)
@@ -238,7 +226,10 @@ static node_id find_blocking_node(const struct node *node, bool *ret_has_data)
         node_id id = node->options.members[i].id;
         if (id == node->options.id)
             continue;
-        if (!node_peer_is_up(node, id)) {
+        if (node->is_restored && notes_of(node, node_find_peer(node, id))->refuses_our_directory) {
+            *ret_has_data = true; /* it knows this node as a member */
+            return id;
+        } else if (!node_peer_is_up(node, id)) {
             missing = id;
         } else if (!is_peer_blank(node, id)) {
             *ret_has_data = true;
@@ -270,6 +261,10 @@ static void create_cluster(struct node *node)
     bool is_placed = placement_plan(&first, node->options.slot_count);
     assert(is_placed);
 
+    /* Restored slots begin where their data is. The leader of slot 0 then adds the other replicas (change.c). */
+    if (parts_find_any(node) != NULL)
+        parts_place(node, &first);
+
     /* In a new cluster, the current table equals the first table. join_cluster moves the contents out of both
      * arguments, so they must be separate copies. */
     members_copy(&first, &table);
@@ -278,41 +273,61 @@ static void create_cluster(struct node *node)
     members_done(&table);
 }
 
-/* Reports why this node is still blank, in /readyz and, after LOG_AFTER_MS, in the log. blocking_id is the node that
- * keeps a cluster from beginning, or 0. That node has data if blocker_has_data is set, and is otherwise not
- * connected. */
-static void report_why_blank(struct node *node, node_id blocking_id, bool blocker_has_data)
+/* Appends the names of the nodes in 'cluster.members' that are not connected. */
+static void list_missing_nodes(const struct node *node, struct buf *names)
 {
-    char text[NODE_NOTICE_MAX_BYTES];
-    const struct peer *peer = node_find_peer(node, blocking_id);
-    if (node_rejection(node) == ERR_NEW_DIRECTORY) {
-        (void)snprintf(text, sizeof(text), "%s", node->membership->directory_refusal_text);
-    } else if (node->membership->growth.inbound_name[0] != 0 && !blocker_has_data) {
-        /* Another node has connected and treats this node as a member, so a cluster already exists. */
-        (void)snprintf(text, sizeof(text),
-                       "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
-                       "begins. To give up that data, stop its nodes and restart this one",
-                       node->membership->growth.inbound_name);
-    } else if (peer == NULL) {
-        (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
-    } else if (blocker_has_data) {
-        (void)snprintf(text, sizeof(text),
-                       "the data directory is empty, and node %s has data: this node waits until "
-                       "the cluster adds it (lethectl node add), or replaces another node with it "
-                       "(lethectl node replace)",
-                       peer->member.name);
-    } else if (peer->refusal[0] != 0) {
-        (void)snprintf(text, sizeof(text), "the data directory is empty, and node %.30s refuses this node: %.165s",
-                       peer->member.name, peer->refusal);
-    } else {
-        (void)snprintf(text, sizeof(text),
-                       "the data directory is empty, and the node waits for node %s: a cluster "
-                       "begins when all nodes of 'cluster.members' are connected",
-                       peer->member.name);
+    for (uint32_t i = 0; i < node->options.members_count; i++)
+        if (!node_peer_is_up(node, node->options.members[i].id))
+            buf_printf(names, "%s%s", names->len == 0 ? "" : ", ", node->options.members[i].name);
+}
+
+/* Appends why this node is still blank. `blocker` is the node that keeps a cluster from beginning, or NULL. That node
+ * has data if blocker_has_data is set, and is otherwise not connected. */
+static void explain_why_blank(const struct node *node, const struct peer *blocker, bool blocker_has_data,
+                              struct buf *text)
+{
+    const struct membership *membership = node->membership;
+    if (node_rejection(node) == ERR_NEW_DIRECTORY && !node->is_restored) {
+        buf_append_string(text, membership->directory_refusal_text);
+        return;
     }
 
-    members_set_notice(node, text);
+    buf_printf(text, "the data directory is %s, ", node->is_restored ? "restored" : "empty");
+    if (node->is_restored && blocker_has_data) {
+        buf_printf(text,
+                   "but node %.30s is in a cluster. To join that one, move this directory aside, and start empty. To "
+                   "replace it, stop its nodes, and move their directories aside",
+                   blocker->member.name);
+    } else if (membership->growth.inbound_name[0] != 0 && !blocker_has_data) {
+        /* Another node has connected and treats this node as a member, so a cluster already exists. */
+        buf_printf(text,
+                   "but node %.30s has data and calls this node a member: no cluster begins. To give up that data, "
+                   "stop its nodes and restart this one",
+                   membership->growth.inbound_name);
+    } else if (blocker == NULL) {
+        buf_append_string(text, "and the cluster is about to begin");
+    } else if (blocker_has_data) {
+        buf_printf(text,
+                   "and node %s has data: this node waits until the cluster adds it (lethectl node add), or replaces "
+                   "another node with it (lethectl node replace)",
+                   blocker->member.name);
+    } else if (blocker->refusal[0] != 0) {
+        buf_printf(text, "and node %.30s refuses this node: %.160s", blocker->member.name, blocker->refusal);
+    } else {
+        struct buf names = BUF_INIT;
+        list_missing_nodes(node, &names);
+        buf_printf(text,
+                   "and the node waits for node %.110s: a cluster begins when all nodes of 'cluster.members' are "
+                   "connected",
+                   buf_string(&names));
+        buf_done(&names);
+    }
+}
 
+/* Reports why this node is still blank, in /readyz and, after LOG_AFTER_MS, in the log. */
+static void report_why_blank(struct node *node, const char *text)
+{
+    members_set_notice(node, text);
     if (node->now_ms - node->membership->started_ms >= LOG_AFTER_MS) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "this node belongs to no cluster yet", "detail=%s",
                   LOG_QUOTED(text));
@@ -340,10 +355,17 @@ void bootstrap_tick(struct node *node)
     node_id blocking_id = find_blocking_node(node, &blocker_has_data);
     bool has_inbound = node->membership->growth.inbound_name[0] != 0;
     bool may_belong_to_a_cluster = has_inbound || node_rejection(node) != OK;
-    if (blocking_id == 0 && is_first_by_name(node) && !may_belong_to_a_cluster)
+    struct why why = {0};
+    if (blocking_id == 0 && parts_check(node, &why) != OK) {
+        report_why_blank(node, why.text);
+    } else if (blocking_id == 0 && is_first_by_name(node) && !may_belong_to_a_cluster) {
         create_cluster(node);
-    else
-        report_why_blank(node, blocking_id, blocker_has_data);
+    } else {
+        struct buf text = BUF_INIT;
+        explain_why_blank(node, node_find_peer(node, blocking_id), blocker_has_data, &text);
+        report_why_blank(node, buf_string(&text));
+        buf_done(&text);
+    }
 }
 
 /* ---- an offer of a cluster ------------------------------------------------------------------- */
@@ -386,6 +408,20 @@ enum err offer_save(struct node *node, struct bytes encoded_identity, struct mem
         return ERR_NEW_DIRECTORY;
     }
 
+    /* Only a founder keeps the first table, from which it takes each slot's initial Raft voters. A node that was
+     * added later learns the voters from the slots' leaders.
+     *
+     * This node is a founder if the first table has its id, and records no other data directory for it (incarnation
+     * 0: none is recorded). */
+    const struct members_row *founder = members_find(&received.first, self->id);
+    bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
+
+    /* Restored slots have no place in any cluster but the one that began with this very directory. */
+    if (node->is_restored && (founder == NULL || founder->incarnation != incarnation)) {
+        members_done(&received.first);
+        return ERR_NEW_DIRECTORY;
+    }
+
     received.id = self->id;
     if (table->revision > 0) {
         received.table = *table;
@@ -393,14 +429,6 @@ enum err offer_save(struct node *node, struct bytes encoded_identity, struct mem
     } else {
         members_copy(&received.first, &received.table);
     }
-
-    /* Only a founder keeps the first table, from which it takes each slot's initial Raft voters. A node that was
-     * added later learns the voters from the slots' leaders.
-     *
-     * This node is a founder if the first table has its id, and records no other data directory for it (incarnation
-     * 0: none is recorded). */
-    const struct members_row *founder = members_find(&received.first, received.id);
-    bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
     if (!is_founder)
         members_done(&received.first); /* leaves an empty table */
 

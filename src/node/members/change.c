@@ -895,7 +895,7 @@ void change_undo_replacement(const struct node *node, const struct members_row *
     operation_cancel_additions(next, row->name, node_time_ms(node));
 }
 
-enum err change_add_configured(struct node *node, const bool *is_chosen, struct why *why)
+enum err change_add_configured(struct node *node, struct why *why)
 {
     const struct members *table = &node->membership->table;
     struct node_member_change change = {.what = NODE_MEMBER_ADD};
@@ -912,7 +912,7 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
 
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
-        if (is_chosen[i] && !table_knows_name(table, member->name)) {
+        if (!table_knows_name(table, member->name)) {
             change.id = 0; /* add_row chooses the id */
             memcpy(change.name, member->name, sizeof(change.name));
             (void)snprintf(change.address, sizeof(change.address), "%s", member->address);
@@ -984,6 +984,16 @@ static bool record_reports_and_progress(const struct node *node, struct members 
     return has_changed || sets_first_level;
 }
 
+/* Whether the slots have fewer replicas than the table asks for, and than its members can hold. A restored cluster
+ * begins so, with each slot on the node that has brought it. */
+static bool lacks_replicas(const struct members *table)
+{
+    uint32_t staying_count = 0;
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        staying_count += is_staying(&table->rows[i]);
+    return table->replica_sets_count > 0 && table->replica_sets[0].count < MIN(staying_count, table->replica_count);
+}
+
 void change_each_second(struct node *node)
 {
     if (change_must_wait(node))
@@ -994,6 +1004,13 @@ void change_each_second(struct node *node)
 
     bool is_initial = node->membership->table.revision == 0;
     bool should_propose = is_initial ? make_first_revision(node, &next) : record_reports_and_progress(node, &next);
+    if (lacks_replicas(&next) && node->membership->table.operation.state != MEMBERS_OPERATION_RUNNING) {
+        place_slots(node, &next);
+        operation_start(&node->membership->table, &next, &(struct node_member_change){.what = NODE_MEMBER_PLAN},
+                        node_time_ms(node));
+        should_propose = true;
+    }
+
     if (should_propose)
         (void)change_propose(node, &next); /* if refused, this is retried in a second */
     members_done(&next);

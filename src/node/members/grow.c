@@ -3,9 +3,7 @@
  * cluster. Once a second, the single node probes each listed node. If all are blank and list this node too, it adds
  * them in one step, as 'lethectl node add' would.
  *
- * A restored node does not wait for all of them: some may be broken, and the operator has chosen its data. It adds
- * those that are there, and continues to probe until it has added the last one. Every node has the alarm missing_nodes
- * while slots lack copies because listed nodes are not added.
+ * The alarm missing_nodes is raised while slots lack copies because listed nodes are not added.
  *
  * A node that believes it is alone reacts to the nodes that it finds as follows (../README.md, "A cluster of one
  * node"):
@@ -29,11 +27,8 @@
  * this node too. A *round* probes each missing node once. A *dispute* is the time in which this node refuses writes
  * because of the alarm other_cluster. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/alloc.h"
-#include "node/disk/disk.h"
 #include "node/health/alarm.h"
 #include "node/members/state.h"
 #include "sys/log.h"
@@ -42,7 +37,6 @@ enum {
     STARTUP_WAIT_MS = 3000,   /* wait after startup for unknown members, which reconnect every 2 s */
     YOUNG_MS = 10000,         /* how long unknown members are noticed after a blank start; allows for slow DNS */
     INBOUND_VALID_MS = 10000, /* how long an inbound connection counts; allows for a few failed attempts */
-    ADD_TIMEOUT_MS = 10000,   /* time limit of the call that adds a node */
     LOG_EVERY_MS = 30000
 };
 
@@ -79,80 +73,26 @@ static void report_obstacle(struct node *node, const char *text)
               LOG_QUOTED(text));
 }
 
-/* Adds all nodes that the last round has found addable, with one change of the table. This node is the only member, so
+/* Adds all missing nodes with one change of the table. This node is the only member, so
  * it can change the table itself. */
 static void add_together(struct node *node)
 {
     assert(is_alone(node));
     assert(!atomic_load(&node->is_disputed));
+    /* A node whose data may be outdated must not spread it to others. */
+    assert(node->membership->growth.unknown_member.id == 0);
+    assert(!node->membership->restored.is_stopped);
+
     struct why why = {0};
     if (change_must_wait(node))
         return; /* retried in a second */
 
-    enum err err = change_add_configured(node, node->membership->growth.is_addable, &why);
+    enum err err = change_add_configured(node, &why);
     if (err != OK) {
         report_obstacle(node, why.text[0] != 0 ? why.text : err_sentence(err));
         return;
     }
     log_info("node", "adding nodes of 'cluster.members'", "listed=%u", node->options.members_count);
-}
-
-/* Called when the request of add_one has ended. After a failure, a later round tries again. */
-static void on_added(struct node_call *call, void *arg)
-{
-    struct node *node = arg;
-    assert(node->membership->growth.is_adding);
-    node->membership->growth.is_adding = false;
-    if (call->err != OK)
-        report_obstacle(node, call->why.text);
-    node_call_free_result(call);
-    free(call);
-}
-
-/* Adds the listed node `member` to a restored cluster that already has several nodes. Only the leader of slot 0 can
- * change the member table, and that may be another node by now. So this submits the same request as an operator would.
- * on_added gets the result. */
-static void add_one(struct node *node, const struct node_member *member)
-{
-    assert(!node->membership->growth.is_adding);
-    struct node_member_change change = {.what = NODE_MEMBER_ADD};
-    memcpy(change.name, member->name, sizeof(change.name));
-    memcpy(change.address, member->address, sizeof(change.address));
-
-    struct node_call *call = alloc(sizeof(*call));
-    *call = (struct node_call){.kind = NODE_CALL_MEMBER,
-                               .command = node_member_encode(&change),
-                               .deadline_ms = node->now_ms + ADD_TIMEOUT_MS,
-                               .on_done = on_added,
-                               .arg = node};
-
-    node->membership->growth.is_adding = true;
-    if (node_submit(node, call, /* why */ NULL) != OK) { /* this node is stopping, or serves nothing */
-        node->membership->growth.is_adding = false;
-        free(call);
-    }
-}
-
-/* Adds nodes that the last round has found addable. A node that is alone adds them all at once. A cluster of several
- * nodes grows by itself only after a restore, and by one node at a time: it adds the first addable node, unless
- * another node is still being added. */
-static void add_addable_nodes(struct node *node)
-{
-    const struct growth *growth = &node->membership->growth;
-    /* A node whose data may be outdated must not spread it to others. */
-    assert(growth->unknown_member.id == 0);
-    assert(!node->membership->restored.is_stopped);
-
-    uint32_t at = next_missing(node, 0);
-    while (at < node->options.members_count && !growth->is_addable[at])
-        at = next_missing(node, at + 1);
-    if (at == node->options.members_count)
-        return;
-
-    if (is_alone(node))
-        add_together(node);
-    else if (growth->is_growing_after_restore && !growth->is_adding)
-        add_one(node, &node->options.members[at]);
 }
 
 /* Starts the probe of the listed node with index `at`. grow_handle_probe gets the answer. If the probe cannot be sent,
@@ -263,10 +203,6 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
         return;
     }
 
-    /* If this cluster was restored from a backup of the other cluster, restored.c decides which may serve. */
-    if (cluster_identity_is_later(ours, theirs))
-        return;
-
     /* It is unknown which node has the right data, so begin a dispute, or prolong it. Remember the name of a probed
      * node: if a later probe finds that node blank, the dispute ends. */
     if (is_probed)
@@ -281,11 +217,22 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
         refuse_writes(node);
 }
 
-void node_peer_inbound(struct node *node, node_id from, const char *name, const struct cluster_identity *identity)
+void node_peer_inbound(struct node *node, node_id from, const char *name, const struct cluster_identity *identity,
+                       struct cluster_standing standing)
 {
     ASSERT_THREAD(&node->loop);
     struct membership *membership = node->membership;
     struct growth *growth = &membership->growth;
+
+    /* restored.c decides between a restored cluster and its relatives. But a blank node that waits for other nodes is
+     * held back below, like any other. */
+    bool awaits_others = members_is_blank(node) && !restored_is_alone(node);
+    bool is_relative = cluster_identity_is_relative(&membership->identity, identity) ||
+                       (members_is_blank(node) && cluster_part_is_related(&membership->part, identity));
+    if (is_relative && !awaits_others) {
+        restored_inbound_relative(node, name, standing);
+        return;
+    }
 
     /* Suppose that A, B and C are listed in 'cluster.members', and D was added later. A, B and C lose their disks. They
      * would create a new, empty cluster, although D still has data. They learn of D only when D connects.
@@ -301,8 +248,6 @@ void node_peer_inbound(struct node *node, node_id from, const char *name, const 
     }
 
     handle_node_with_data(node, from, name, identity, /* is_probed */ false);
-    if (cluster_identity_is_relative(&membership->identity, identity))
-        restored_inbound_relative(node, name);
 }
 
 /* Whether this node was one of several nodes that created the cluster together. */
@@ -320,7 +265,8 @@ static bool began_with_others(const struct node *node)
 static void dispute_if_inbound_is_foreign(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
-    bool is_of_other_cluster = !cluster_identity_is_same(&growth->inbound_identity, node_identity(node));
+    bool is_of_other_cluster = !cluster_identity_is_same(&growth->inbound_identity, node_identity(node)) &&
+                               !cluster_identity_is_relative(&growth->inbound_identity, node_identity(node));
     if (began_with_others(node) && is_of_other_cluster && !atomic_load(&node->is_disputed)) {
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
                     "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
@@ -370,7 +316,7 @@ static bool handle_probe_answer(struct node *node, const struct node_member *mem
     return true;
 }
 
-/* Called when each missing node has been probed. Adds the addable ones, if this node may do so. */
+/* Called when each missing node has been probed. Adds them if all are addable, and if this node may do so. */
 static void finish_round(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
@@ -381,21 +327,12 @@ static void finish_round(struct node *node)
     if (may_have_old_directory || node->membership->restored.is_stopped || node->is_failed)
         return;
 
-    /* An operator may have restored a backup on this node by mistake, while the original cluster still runs. As a
-     * safeguard, a restored node exits when a node of the original cluster connects to it. The safeguard ends with the
-     * first write or added node. So add no node until the original nodes have had time to connect. */
-    if (node->membership->restored.is_unused && !growth->is_startup_wait_over)
-        return;
-
-    /* Only a blank node is addable. If all missing nodes are, none has another cluster's data, and any dispute is
+    /* Only an empty node is addable. If all missing nodes are, none has another cluster's data, and any dispute is
      * over. */
-    if (growth->are_all_addable && is_alone(node))
+    if (growth->are_all_addable && is_alone(node)) {
         end_dispute(node);
-
-    /* Normally all missing nodes must be addable. A restored node adds those that are. */
-    bool may_add_some = growth->is_growing_after_restore && !atomic_load(&node->is_disputed);
-    if (growth->are_all_addable || may_add_some)
-        add_addable_nodes(node);
+        add_together(node);
+    }
 }
 
 bool grow_handle_probe(struct node *node, uint64_t number, const struct node_found *found)
@@ -405,9 +342,7 @@ bool grow_handle_probe(struct node *node, uint64_t number, const struct node_fou
         return false;
 
     growth->probe_number = 0;
-    growth->is_addable[growth->probed_index] =
-        handle_probe_answer(node, &node->options.members[growth->probed_index], found);
-    growth->are_all_addable &= growth->is_addable[growth->probed_index];
+    growth->are_all_addable &= handle_probe_answer(node, &node->options.members[growth->probed_index], found);
 
     /* Probe the next listed node. Only a complete round can add nodes. */
     uint32_t next_index = next_missing(node, growth->probed_index + 1);
@@ -419,15 +354,13 @@ bool grow_handle_probe(struct node *node, uint64_t number, const struct node_fou
 }
 
 /* Starts to probe the nodes that are in 'cluster.members' but have never been members, unless a round of probes is
- * already running. Does nothing unless this node is the only member, or its cluster is still growing after a restore.
- * Returns whether a probe now waits for its answer. */
+ * already running. Does nothing unless this node is the only member. Returns whether a probe now waits for its answer. */
 static bool start_round(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     uint32_t first_index = next_missing(node, 0);
-    bool may_grow = is_alone(node) || growth->is_growing_after_restore;
     bool is_any_missing = first_index < node->options.members_count;
-    if (!may_grow || !is_any_missing)
+    if (!is_alone(node) || !is_any_missing)
         return false;
 
     bool is_round_running = growth->probe_number != 0;
@@ -512,7 +445,7 @@ static bool is_accepted_by_all(const struct node *node)
     for (uint32_t i = 0; i < node->peers_count; i++)
         if (!node_peer_is_up(node, node->peers[i].member.id))
             return false;
-    return !is_alone(node);
+    return node->peers_count > 1;
 }
 
 /* Ends a dispute whose cause is gone. */
@@ -568,21 +501,6 @@ void grow_tick(struct node *node)
     rejection_update(node);
 }
 
-/* Ends the automatic growth of a restored cluster, once it has several nodes and none is missing. From then on, only
- * an operator adds nodes. */
-static void end_growth_after_restore(struct node *node)
-{
-    struct growth *growth = &node->membership->growth;
-    if (!growth->is_growing_after_restore || is_alone(node) || grow_count_missing(node) > 0)
-        return;
-
-    /* The stored identity of the old cluster marks this node as restored (bootstrap_boot). An empty value removes
-     * it. */
-    growth->is_growing_after_restore = false;
-    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_PREDECESSOR, BYTES_NONE);
-    disk_want_sync(node);
-}
-
 /* Raises the alarm missing_nodes if slots have too few copies because nodes in 'cluster.members' have not joined.
  * Otherwise ends the alarm. A node that has stopped serving after a restore adds no nodes, so it ends the alarm too. */
 static void report_missing(struct node *node)
@@ -609,7 +527,6 @@ static void report_missing(struct node *node)
 
 void grow_each_second(struct node *node)
 {
-    end_growth_after_restore(node);
     report_missing(node);
 
     /* A single node postpones its probes while it cannot change the member table (change_must_wait), because it could

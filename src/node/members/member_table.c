@@ -106,8 +106,8 @@ void table_from_options(const struct node *node, struct members *ret)
     }
 }
 
-/* Builds a table in which this node is the only member and holds all slots. It serves as revision 0 on a node that has
- * not stored the table with which the cluster began, for example after a restore. */
+/* Builds a table in which this node is the only member and holds all slots. It serves as revision 0 on a node that was
+ * added later, and so lacks the table with which the cluster began. */
 static void table_of_one(const struct node *node, struct members *ret)
 {
     struct members configured = {0};
@@ -465,8 +465,8 @@ enum err table_boot(struct node *node, struct why *why)
     struct members *table = &node->membership->table;
 
     /* Start with revision 0; load_newest replaces it if a later one is stored. Normally revision 0 is `first`, the
-     * table with which the cluster began. A blank node builds it from its options instead. A node that was restored
-     * or added later has no `first`, and starts with a table of itself alone. */
+     * table with which the cluster began. A blank node builds it from its options instead. A node that was added
+     * later has no `first`, and starts with a table of itself alone. */
     if (members_is_blank(node))
         table_from_options(node, table);
     else if (node->membership->first.rows_count > 0)

@@ -38,15 +38,16 @@ void members_start(struct node *node)
     /* If this node is a slot's only voter, it can serve without any other node. But its data directory may be an old
      * copy from before the cluster grew, and the node would then serve outdated data. So it refuses requests for a
      * while, in which any members that the copy does not list can connect. grow_tick ends the wait. The wait is
-     * pointless if every slot needs other voters, or if this node does not listen for peers. */
-    bool could_serve_old_data = false;
+     * pointless if every slot needs other voters, or if this node does not listen for peers.
+     *
+     * A restored node that lists no other node waits in the same way before it begins a cluster (restored.c). */
+    bool could_serve_old_data = restored_is_alone(node);
     for (uint32_t i = 0; i < node->groups_count; i++)
         could_serve_old_data |= group_is_only_voter(&node->groups[i]);
     bool must_wait_for_peers = could_serve_old_data && node->options.listen[0] != '\0';
     node->membership->growth.is_startup_wait_over = !must_wait_for_peers;
 
     rejection_update(node);
-    restored_start(node);
     replace_alarm_if_replacing(node);
 }
 

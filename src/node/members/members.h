@@ -13,6 +13,7 @@
 struct group;
 struct membership;
 struct msg_result;
+struct node_peer_hello;
 struct peer;
 
 /* Reads the cluster identity and the member table from the store. Call it before the groups are booted. */
@@ -21,8 +22,6 @@ MUST_USE enum err members_boot(struct node *node, struct why *why);
  * requests yet. Call it after the groups are booted. */
 void members_start(struct node *node);
 void members_free(struct node *node);
-/* Called in the turn that takes the command of a client, before the disk gets its log entry. */
-void members_note_write(struct node *node);
 void members_tick(struct node *node);
 void members_each_second(struct node *node);
 /* Adds to the metrics in *ret the work that is late: a stuck change of the members, and the removal of replicas. */
@@ -46,7 +45,7 @@ struct node_readiness members_readiness(struct node *node);
 /* ---- events ---------------------------------------------------------------------------------- */
 /* Called when the connections to and from peer are both open. Forgets earlier refusals, and schedules sending the
  * member table. */
-void members_peer_up(struct node *node, struct peer *peer, bool is_blank);
+void members_peer_up(struct node *node, struct peer *peer, const struct node_peer_hello *hello);
 /* Called when a handshake has failed. is_by_peer is true if the peer refused this node, and false if this node
  * refused the peer. err is the reason, for example ERR_REMOVED, ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. */
 void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text);

@@ -61,12 +61,18 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
                        name, found->slot_count, node->groups_count);
     }
 
-    /* Only a node with an empty data directory has no cluster identity. */
     if (!cluster_identity_is_none(&found->identity)) {
         return why_set(why, ERR_CONFLICT,
                        "node %s has data of another cluster, %s: to add it, stop it, move its data directory "
                        "aside, and start it",
                        name, cluster_identity_text(&found->identity).text);
+    }
+
+    if (found->part.count > 0) {
+        return why_set(why, ERR_CONFLICT,
+                       "node %s has restored data, which can only begin a new cluster: to add it, stop it, move its "
+                       "data directory aside, and start it",
+                       name);
     }
     return OK;
 }

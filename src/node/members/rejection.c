@@ -138,13 +138,14 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
         rejection_set_old_directory(node, text);
 }
 
-void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
+void members_peer_up(struct node *node, struct peer *peer, const struct node_peer_hello *hello)
 {
     assert(members_is_live(members_find(&node->membership->table, peer->member.id)));
 
     /* The handshake has succeeded, so the earlier refusals, by either side, no longer count. */
     struct peer_notes *notes = notes_of(node, peer);
-    notes->is_blank = is_blank;
+    notes->is_blank = hello->is_blank;
+    notes->part = hello->part;
     notes->needs_probe = notes->has_new_directory = false;
 
     /* If the peer had refused this node's data directory, this node has been rejecting requests. That reason is

@@ -47,6 +47,7 @@ struct slot_membership {
 struct peer_notes {
     bool needs_table;             /* the peer may lack the newest member table */
     bool is_blank;                /* the peer's data directory belongs to no cluster yet */
+    struct cluster_part part;     /* what a restore has written into that directory */
     bool refuses_our_directory;   /* the peer refuses this node, which it knows with another data directory */
     bool needs_probe;             /* a handshake has failed since replace.c last probed the peer's address */
     bool has_new_directory;       /* this node refused the peer, which it knows with another data directory */
@@ -67,12 +68,9 @@ struct growth {
     uint32_t probed_index;                /* index of the probed node in options.members */
     bool are_all_addable;                 /* every node probed so far in this pass over the list can be added */
     bool has_probed_all;                  /* every listed node has been probed at least once since startup */
-    bool is_addable[NODE_MEMBERS_MAX];    /* by index in options.members: the result of the last probe */
     char obstacle[NODE_NOTICE_MAX_BYTES]; /* why a listed node could not be added lately; "": unknown */
-    bool is_growing_after_restore; /* a restore has made this data directory, and not all listed nodes are added yet */
-    bool is_adding;                /* a call that adds a node is open */
-    bool is_startup_wait_over;     /* until then, the node refuses requests with ERR_STARTING */
-    char disputed_name[NAME_SIZE]; /* name of a node found with another cluster's data; "": none */
+    bool is_startup_wait_over;            /* until then, the node refuses requests with ERR_STARTING */
+    char disputed_name[NAME_SIZE];        /* name of a node found with another cluster's data; "": none */
     uint64_t other_cluster_met_ms; /* when a node with another cluster's data was last probed, or connected here */
     /* A node with data of this cluster that the member table lacks. */
     struct unknown_member {
@@ -87,27 +85,18 @@ struct growth {
     bool was_blank; /* this node was blank at startup */
 };
 
-enum { RELATIVES_MAX = 8 };
-
 /* State of restored.c. */
 struct restored {
-    bool is_unused;        /* since the restore, no client has written and no node has joined */
-    bool was_turned_away;  /* it has exited for a relative, and no operator has chosen it since */
     bool is_stopped;       /* this node has stopped for a relative of its cluster, and serves nothing */
     uint64_t rival_met_ms; /* when a relative for which this node must stop last answered */
     /* The first and the last tick of the latest period in which this node served with a majority. */
     uint64_t served_since_ms, served_until_ms;
-    /* The relatives that were met last, for the alarm old_nodes. */
-    struct met_node {
-        char name[NAME_SIZE]; /* "": unused */
-        uint64_t met_ms;
-    } relatives[RELATIVES_MAX];
 };
 
 struct membership {
     struct cluster_identity identity; /* none: the data directory is blank */
-    /* The table with which the cluster began. Empty if this node was added later, restored or recovered. */
-    struct members first;
+    struct cluster_part part;         /* what a restore has written into the data directory */
+    struct members first;             /* the table with which the cluster began; empty if this node was added later */
     struct offer offer;
     struct growth growth;
     struct restored restored;
@@ -236,9 +225,8 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 void change_undo_replacement(const struct node *node, const struct members_row *row, struct members *next);
 /* Proposes next as the new table. Returns ERR_CONFIG_PENDING if change_must_wait. */
 enum err change_propose(struct node *node, const struct members *next);
-/* Grows a cluster of one node: proposes a member table that adds nodes from the setting 'cluster.members'. is_chosen[i]
- * says whether to add node->options.members[i]. */
-enum err change_add_configured(struct node *node, const bool *is_chosen, struct why *why);
+/* Grows a cluster of one node: proposes a member table that adds the missing nodes of 'cluster.members'. */
+enum err change_add_configured(struct node *node, struct why *why);
 
 /* ---- probe.c --------------------------------------------------------------------------------- */
 /* Starts a probe of the node to be added, and returns true. When the answer arrives, the call continues in
@@ -264,6 +252,20 @@ enum err offer_save(struct node *node, struct bytes encoded_identity, struct mem
 /* Frees the offer's tables, and leaves it empty. */
 void offer_clear(struct offer *offer);
 
+/* ---- parts.c --------------------------------------------------------------------------------- */
+/* Reads what a restore has written into the data directory. */
+enum err parts_boot(struct node *node, struct why *why);
+/* Checks that the nodes of 'cluster.members' bring no part, or each part of one restore exactly once. They must all be
+ * connected and blank.
+ * Errors: ERR_CONFLICT; why names the nodes or the parts. */
+enum err parts_check(const struct node *node, struct why *why);
+/* Returns a part that some node of 'cluster.members' brings, or NULL if none does. */
+const struct cluster_part *parts_find_any(const struct node *node);
+/* Gives each slot of a new cluster's first table to the node that brings it. parts_check must have passed. */
+void parts_place(const struct node *node, struct members *first);
+/* Adds to batch the first Raft configuration of each slot that this node brings. It is the only voter. */
+void parts_put_configs(const struct node *node, struct store_batch *batch);
+
 /* ---- grow.c ---------------------------------------------------------------------------------- */
 /* Called at each tick. Updates whether this node must refuse writes or all requests, and ends the wait after
  * startup. */
@@ -279,19 +281,19 @@ bool grow_handle_probe(struct node *node, uint64_t number, const struct node_fou
 uint32_t grow_count_missing(const struct node *node);
 
 /* ---- restored.c ------------------------------------------------------------------------------ */
-/* At startup, reads whether this node is unused or was turned away. If it had stopped for a relative, stops it
- * again. */
+/* At startup, stops this node again if it had stopped for a relative. */
 enum err restored_boot(struct node *node, struct why *why);
-/* Sets whether an unused node must still ask the listed nodes before it serves (node_is_asking). Called at startup. */
-void restored_start(struct node *node);
-/* Called at each tick. Updates this node's standing and the alarm old_nodes, and ends a stop if an operator says so. */
+/* Called at each tick. Updates this node's standing, and ends a stop if an operator says so. */
 void restored_tick(struct node *node);
+/* Whether this node was restored, and is the only node of its member table. It may still be blank. */
+bool restored_is_alone(const struct node *node);
 /* Called when this node has connected to `member`, which it has from its member table or its configuration, and a
- * relative of its cluster has answered with its `identity` and `standing`. This node may then stop serving, or exit. */
+ * relative of its cluster has answered with its `identity` and `standing`. This node may then stop serving. */
 void restored_found_relative(struct node *node, const struct node_member *member,
                              const struct cluster_identity *identity, struct cluster_standing standing);
-/* Called when a relative of this cluster connects to this node as to a member. May end the node. */
-void restored_inbound_relative(struct node *node, const char *name);
+/* Called when `name`, a node of the cluster from which this node was restored, or of a relative, connects to this node
+ * as to a member. This node may then stop serving. */
+void restored_inbound_relative(struct node *node, const char *name, struct cluster_standing standing);
 
 /* ---- replace.c ------------------------------------------------------------------------------- */
 /* On the leader of slot 0, reverses a replacement whose old member is back, and probes a member that may have lost

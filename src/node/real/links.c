@@ -117,6 +117,7 @@ static void on_peer_up(const struct net_peer_info *info, void *arg)
                                            .zone = info->zone,
                                            .incarnation = info->incarnation,
                                            .is_blank = info->is_blank,
+                                           .part = info->part,
                                            .feature_level = info->feature_level});
 }
 
@@ -149,10 +150,11 @@ static struct cluster_standing get_standing(void *arg)
 
 /* Called when a node that belongs to a cluster connects, and regards this node as a member. A blank node thus learns
  * that it must not create a new cluster. */
-static void on_contacted(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
+static void on_contacted(node_id from, const char *name, const struct cluster_identity *identity,
+                         struct cluster_standing standing, void *arg)
 {
     struct real *real = arg;
-    node_peer_inbound(real->node, from, name, identity);
+    node_peer_inbound(real->node, from, name, identity, standing);
 }
 
 static void on_blank(node_id member, struct why *why, void *arg)
@@ -177,6 +179,7 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
                                     .slot_count = answer->slot_count,
                                     .identity = answer->identity,
                                     .standing = answer->standing,
+                                    .part = answer->part,
                                     .cluster_id = answer->cluster_id,
                                     .text = ""};
         memcpy(found.name, answer->name, sizeof(found.name));
@@ -357,6 +360,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.name = options->name;
     net.cluster_id = options->cluster_id;
     net.identity = *node_identity(real->node);
+    net.part = *node_part(real->node);
     net.incarnation = directory->incarnation;
     net.boot = directory->boot;
     net.starts = directory->starts[0]; /* the nonces of this node's last starts, as one array of bytes */

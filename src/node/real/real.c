@@ -138,8 +138,7 @@ void real_fatal(void *arg, enum err err, const char *text)
     struct real *real = arg;
     if (atomic_exchange(&real->is_failed, true))
         return;
-    if (err != ERR_REPLACED) /* the node has already logged the reason */
-        log_error("node", "cannot continue, exiting", "error=%s detail=%s", err_slug(err), LOG_QUOTED(text));
+    log_error("node", "cannot continue, exiting", "error=%s detail=%s", err_slug(err), LOG_QUOTED(text));
     if (real_on_fatal == NULL)
         _exit(EXIT_FAILURE);
     real_on_fatal(err, text, real_on_fatal_arg);

@@ -25,6 +25,7 @@ struct node {
     struct msg *msg;     /* borrowed */
     struct thread_owner loop;
     bool has_no_member_list; /* 'cluster.members' is empty: the node is configured to run alone */
+    bool is_restored;        /* a restore has made the data directory. Set before other threads start */
 
     uint64_t now_ms;      /* monotonic time of this turn */
     int64_t suspended_ms; /* total time that the machine was suspended, as last reported to the Raft cores */
@@ -61,7 +62,6 @@ struct node {
     /* members/grow.c: a node of 'cluster.members' has data of another cluster, so writes are refused */
     atomic_bool is_disputed;
     atomic_bool is_rival_serving; /* members/restored.c: the cluster for which this node has stopped still serves */
-    atomic_bool is_asking;        /* after a restore, the node still asks whether the old cluster runs */
     struct stats stats;
 
     /* Owned. Each of these structs is visible only in the file or directory named here. */

@@ -643,8 +643,9 @@ void expiry_each_second(struct node *node)
             owed_set(&schedule->blocked, node->now_ms, NULL);
 
         /* End the wait of reads after a restore if it could last forever: another voter may lead the slot, or expiry is
-         * blocked. */
-        if (!group_is_only_voter(group) || schedule->blocked.blocked_by != NULL)
+         * blocked. Until the cluster begins, a slot has no voter at all. */
+        bool has_other_voters = node_history(node) != 0 && !group_is_only_voter(group);
+        if (has_other_voters || schedule->blocked.blocked_by != NULL)
             end_restore_wait(group);
     }
 

@@ -49,7 +49,7 @@ def run(context):
     kept.stop()
     old = kept.data_dir + "-old"
     shutil.move(kept.data_dir, old)
-    lethed("restore", "--from", old, "--data-dir", kept.data_dir, "--node-id", "3", "--yes", code=0)
+    lethed("restore", "--from", old, "--data-dir", kept.data_dir, "--yes", code=0)
     kept.start()
     for node in cluster.nodes:
         node.wait_ready()

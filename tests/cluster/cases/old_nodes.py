@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes 2 and 3 lose power, and node 1 is restored. When they return they serve nothing, and both sides say what to do.
-Each node that is emptied then joins, and the status counts the copies. The cluster knows its last backup, and a restore
-of that backup on a spare machine disturbs nothing."""
+"""Nodes 2 and 3 lose power, and node 1 is restored without them. When they return they serve nothing, and say what to
+do. Once they are emptied and listed again they join, and the status counts the copies. The cluster knows its last
+backup, and a restore of that backup on a spare machine disturbs nothing."""
 import json
 import os
 import shutil
@@ -60,12 +60,6 @@ def old_nodes_return(cluster):
     for node in old:
         wait_until(lambda node=node: "cluster_replaced" in alarms(node), PATIENCE, "an old node stops", pause=0.1)
         expect_stopped(node)
-    wait_until(
-        lambda: set(alarms(first).get("old_nodes", "").rpartition(": ")[2].split(", ")) == {"2", "3"},
-        PATIENCE,
-        "the restored node names the old ones",
-        pause=0.1,
-    )
     code, text = ctl(old[0], "alarm", "clear", "2-cluster_replaced")
     expect(code != 0 and "still exists" in text, text)
     served(first, "POST", ROOM, {"payload": "new", "client_msg_no": "2"})
@@ -75,6 +69,13 @@ def empty(node):
     node.kill()
     shutil.rmtree(node.data_dir)
     node.start()
+
+
+def list_members(node, members):
+    node.kill()
+    node.settings["cluster"]["members"] = members
+    node.write_config()
+    node.start().wait_ready()
 
 
 def last_backup_is_known(context, cluster):
@@ -105,11 +106,12 @@ def last_backup_is_known(context, cluster):
 
 
 def spare_disturbs_nothing(context, cluster, path):
-    """The spare node has the name of node 1, and the other nodes in its configuration, so it exits."""
+    """The spare node has the name of node 1, and the other nodes in its configuration, so it waits."""
     spare = restore(context, "spare", [path], cluster.slot_count)
     spare.settings["cluster"]["members"] += cluster.node(1).settings["cluster"]["members"][1:]
     spare.write_config()
-    expect(spare.start().wait_end() == 2, "a spare node serves beside the cluster that it names")
+    spare.start().wait_ready(path="/livez")
+    wait_until(lambda: b"is in a cluster" in spare.get("/readyz")[2], PATIENCE, "the spare node waits", pause=0.1)
     for node in cluster.nodes:
         served(node, "POST", ROOM, {"payload": "x", "client_msg_no": "3"})
         expect("cluster_replaced" not in alarms(node), "a spare node has stopped the cluster")
@@ -126,14 +128,14 @@ def run(context):
     aside = os.path.join(context.directory, "aside")
     os.rename(first.data_dir, aside)
     lethed("restore", "--from", aside, "--data-dir", first.data_dir, "--yes", code=0)
-    first.start().wait_ready()
-    served(first, "POST", ROOM, {"payload": "first", "client_msg_no": "4"})  # without a write, it would yield
+    members = first.settings["cluster"]["members"]
+    list_members(first, members[:1])
+    old_nodes_return(cluster)
+
+    empty(second)
+    list_members(first, members)
     wait_until(lambda: "1 of 3 copies" in alarms(first).get("missing_nodes", ""), PATIENCE, "copies are missed")
     expect(not status(first)["healthy"], "one of three copies is healthy")
-
-    old_nodes_return(cluster)
-    empty(second)
-    wait_copies(first, 2)
     expect_stopped(third)
     empty(third)
     wait_copies(second, 3)

@@ -20,7 +20,6 @@ SECRET = "/v1/channels/2/secret/messages"
 
 def is_fenced(context, cluster, node):
     """Node 3 of the old cluster starts again and finds the new node at the address of node 1."""
-    served(node, "POST", "/v1/channels/2/later/messages", {"payload": "x", "client_msg_no": "1"})  # or it would yield
     slots = [cluster.slot(node, slot) for slot in range(cluster.slot_count)]
     third = cluster.node(3)
     third.start().wait_ready(path="/livez")

@@ -6,7 +6,8 @@
 
 #include "sys/file.h"
 
-struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, node_id id, uint32_t slot_count)
+static struct store *open_store(struct memdisk *disk, const char *cluster_id, node_id id, uint32_t slot_count,
+                                uint64_t incarnation)
 {
     struct store_options options;
     struct store *store = NULL;
@@ -15,11 +16,16 @@ struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, node
     options.cluster_id = cluster_id;
     options.node_id = id;
     options.slot_count = slot_count;
-    options.new_incarnation = 1;
+    options.new_incarnation = incarnation;
     options.accept_short_log = true;
     enum err err = memdisk_open_store(disk, &options, &store, NULL);
     assert(err == OK);
     return store;
+}
+
+struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, node_id id, uint32_t slot_count)
+{
+    return open_store(disk, cluster_id, id, slot_count, /* incarnation */ 1);
 }
 
 struct msg *memrestore_msg(struct store *store)
@@ -63,23 +69,26 @@ struct restore_source memrestore_file(const char *name, struct bytes bytes)
 
 struct scratch {
     const struct restore_plan *plan;
-    struct memdisk *disk; /* owned while it is open */
+    struct memdisk *disks[RESTORE_SCRATCH_MAX]; /* owned while they are open */
+    uint32_t count;
 };
 
 static enum err open_scratch(void *arg, struct store **ret, struct why *why)
 {
     struct scratch *scratch = arg;
     (void)why;
-    scratch->disk = memdisk_new();
-    *ret = memrestore_open(scratch->disk, scratch->plan->cluster_id, 1, scratch->plan->slot_count);
+    assert(scratch->count < RESTORE_SCRATCH_MAX);
+    scratch->disks[scratch->count] = memdisk_new();
+    *ret = memrestore_open(scratch->disks[scratch->count++], scratch->plan->cluster_id, 1, scratch->plan->slot_count);
     return OK;
 }
 
 static enum err close_scratch(void *arg, struct store *store, struct why *why)
 {
+    struct scratch *scratch = arg;
     (void)why;
     store_close(store);
-    memdisk_free(((struct scratch *)arg)->disk);
+    memdisk_free(scratch->disks[--scratch->count]);
     return OK;
 }
 
@@ -91,8 +100,16 @@ static void on_warning(const char *text, void *warnings)
 enum err memrestore_run(const struct restore_source *sources, uint32_t count, const struct restore_target *target,
                         const struct msg_undo *undo, struct memrestore *ret)
 {
-    const struct restore_options options = {
-        sources, count, .feature_level = 100, .undo = undo, .on_warning = on_warning, .arg = &ret->warnings};
+    return memrestore_run_with((struct restore_options){sources, count, .part = 1, .parts_count = 1, .undo = undo},
+                               target, ret);
+}
+
+enum err memrestore_run_with(struct restore_options options, const struct restore_target *target,
+                             struct memrestore *ret)
+{
+    options.feature_level = 100;
+    options.on_warning = on_warning;
+    options.arg = &ret->warnings;
     struct restore *restore = NULL;
     *ret = (struct memrestore){0};
     enum err err = restore_begin(&options, &restore, &ret->why);
@@ -103,7 +120,7 @@ enum err memrestore_run(const struct restore_source *sources, uint32_t count, co
     for (uint32_t slot = 0; slot < plan->slot_count; slot++)
         ret->missing_count += ranges_has(&plan->missing, slot);
     ret->disk = memdisk_new();
-    ret->store = memrestore_open(ret->disk, plan->cluster_id, target->node_id, plan->slot_count);
+    ret->store = open_store(ret->disk, plan->cluster_id, /* id */ 1, plan->slot_count, target->incarnation);
     struct scratch scratch = {.plan = plan};
     const struct restore_stores stores = {ret->store, open_scratch, close_scratch, &scratch};
     err = restore_fill(restore, &stores, target, &ret->report, &ret->why);

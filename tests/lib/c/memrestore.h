@@ -27,6 +27,9 @@ struct memrestore {
 MUST_USE enum err memrestore_run(const struct restore_source *sources, uint32_t count,
                                  const struct restore_target *target, const struct msg_undo *undo,
                                  struct memrestore *ret);
+/* The same with further options. It sets their feature_level, on_warning and arg. */
+MUST_USE enum err memrestore_run_with(struct restore_options options, const struct restore_target *target,
+                                      struct memrestore *ret);
 void memrestore_done(struct memrestore *restore);
 
 #endif

@@ -56,10 +56,11 @@ struct machine {
     uint64_t read_due_us[NODE_BACKGROUND_WORKERS];
     bool has_read[NODE_BACKGROUND_WORKERS];
     bool are_reads_stalled;
-    uint64_t disk_waits; /* for tables, in the part of a disk batch that ran last */
-    bool is_paused;      /* the process is suspended */
-    bool is_asleep;      /* the whole machine is suspended: its monotonic clock stands still */
-    bool is_alone;       /* its cluster.members names only itself, from the next start on */
+    uint64_t disk_waits;   /* for tables, in the part of a disk batch that ran last */
+    bool is_paused;        /* the process is suspended */
+    bool is_asleep;        /* the whole machine is suspended: its monotonic clock stands still */
+    bool is_alone;         /* its cluster.members names only itself, from the next start on */
+    uint32_t listed_count; /* likewise, it names only the nodes 1 to listed_count; 0: all founders */
     bool is_woken, is_moved;
     bool is_dying; /* the process is ending: its packets are lost */
 

@@ -104,7 +104,7 @@ static void hear_call(struct machine *machine, const struct machine *other)
     const struct members_row *row = members_find(node_members(other->node), machine->id);
     if (row != NULL && members_is_live(row))
         node_peer_inbound(machine->node, other->id, machine->world->members[other->id - 1].name,
-                          node_identity(other->node));
+                          node_identity(other->node), node_standing(other->node));
 }
 
 /* This node connects to the address of a member again and again. The refusal has the identity of the node there. */
@@ -193,6 +193,7 @@ void machine_meet(struct machine *machine)
                                                .zone = "",
                                                .incarnation = other->incarnation,
                                                .is_blank = cluster_identity_is_none(node_identity(other->node)),
+                                               .part = *node_part(other->node),
                                                .feature_level = other->level});
     }
 }
@@ -277,6 +278,8 @@ void machine_options(struct machine *machine, struct node_options *options, stru
         members[count].id = machine->name; /* provisional */
         options->members_count = count + 1;
     }
+    if (machine->listed_count != 0)
+        options->members_count = machine->listed_count;
     if (machine->is_alone) {
         members[0] = world->members[machine->id - 1];
         options->members_count = 1;

@@ -32,6 +32,7 @@ static bool answer_probe(struct machine *machine)
                                     .accepts = machine_accepts(other, machine),
                                     .identity = *node_identity(other->node),
                                     .standing = node_standing(other->node),
+                                    .part = *node_part(other->node),
                                     .speaks = true,
                                     .node = other->id,
                                     .incarnation = other->incarnation,

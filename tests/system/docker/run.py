@@ -470,8 +470,8 @@ def saves_and_restores(one):
     one.check_equal()
 
 
-def restored_node_yields(one):
-    """a backup is restored on one node: it exits at each restart, the others serve, and README.md brings it back"""
+def restored_node_waits(one):
+    """a backup is restored on one node: it says why it waits, the others serve, and README.md brings it back"""
     with tempfile.TemporaryDirectory() as folder:
         one.sh(
             f"""cd "{os.path.dirname(COMPOSE_FILE)}"
@@ -483,11 +483,11 @@ def restored_node_yields(one):
         )
     one.delete(1, CHANNELS[5], 20, 22)
 
-    def has_exited_thrice():
-        check(one.compose("logs", "node3").count("this node was restored") >= 3, "node 3 has not exited three times")
+    def says_why():
+        check(one.compose("logs", "node3").count("start empty") > 0, "node 3 does not say what to do")
         return True
 
-    retry(has_exited_thrice, PATIENCE, "the restored node yields")
+    retry(says_why, PATIENCE, "the restored node waits")
     one.send_round((1, 2), 70, 1)
     one.follow_readme("A mix of restored and old nodes")
     one.wait_ready(NODES)
@@ -747,7 +747,7 @@ TESTS = [
     refuses_an_old_volume,
     waits_after_two_lost_volumes,
     saves_and_restores,
-    restored_node_yields,
+    restored_node_waits,
     proof_outlives_the_volumes,
 ]
 

@@ -343,8 +343,6 @@ tests:
     input_series:
       - series: 'lethe_alarms{job="lethe",instance="a",kind="missing_nodes"}'
         values: '1x40'
-      - series: 'lethe_alarms{job="lethe",instance="a",kind="old_nodes"}'
-        values: '0x20 1x20'
       - series: 'lethe_alarms{job="lethe",instance="b",kind="cluster_replaced"}'
         values: '0x20 1x20'
     promql_expr_test:
@@ -355,4 +353,4 @@ tests:
         eval_time: 8m
         exp_samples:
           - {labels: '{alertname="LetheNodesMissing",severity="warning"}', value: 1}
-          - {labels: '{alertname="LetheOldNodes",severity="critical"}', value: 2}
+          - {labels: '{alertname="LetheOldNodes",severity="critical"}', value: 1}

@@ -114,8 +114,8 @@ def lose_a_volume(life):
 
 
 def restore_on_one_node(life):
-    """A volume is lost, and the operator restores the backup on it, as other databases teach. The node refuses to start
-    beside the others, which serve on. The operator then does what its log says."""
+    """A volume is lost, and the operator restores the backup on it, as other databases teach. The node serves nothing
+    beside the others, which serve on. The operator then does what it says."""
     site, node = life.site, life.random.choice(life.site.nodes[1:])
     backup = life.auditor.full_backups()[-1]
     with life.day("a restore on one node", changes_keys=True):
@@ -123,11 +123,11 @@ def restore_on_one_node(life):
         node.empty_volume()
         site.tool("lethed", "restore", "--from", backup, "--data-dir", node.data_dir, "--yes")
 
-        for _ in range(2):
-            node.turn_on()
-            node.must_run = False
-            equal(node.wait_end(), 2, "the exit code of a restored node beside its cluster")
-            check("start this node empty" in node.log_text(1), f"{node.name} does not say what to do")
+        node.turn_on()
+        node.must_run = False
+        node.wait_ready(path="/livez")
+        wait_until(lambda: b"start empty" in node.get("/readyz")[2], PATIENCE, f"{node.name} says what to do")
+        node.crash()
 
         site.type_in(node.name, "mv /var/lib/lethe /var/tmp/restored && mkdir -m 700 /var/lib/lethe\n")
         site.follow("lose-a-volume.md", {"# on db2": f"# on {node.name}"})

@@ -30,13 +30,13 @@ static void begin(struct rig *rig)
 }
 
 /* Gives the room's slot a copy of the rules, with one rule for the room. Returns whether the slot has accepted it. */
-static bool set_restored_rule(struct rig *rig, uint64_t revision, struct retention limits, uint64_t restored_ms)
+static bool set_restored_rule(struct rig *rig, uint64_t revision, struct retention limits, bool is_restored)
 {
     const struct retention_rule rule = {.name = bytes_of_string("r"),
                                         .channel_type = type_filter_of(CHANNEL_TYPE_ANY),
                                         .channel_prefix = bytes_of_string("ro"),
                                         .limits = limits};
-    const struct retention_rules rules = {.revision = revision, .restored_ms = restored_ms, .items = &rule, .count = 1};
+    const struct retention_rules rules = {.revision = revision, .is_restored = is_restored, .items = &rule, .count = 1};
     struct msg_result *result =
         rig_apply(rig, room_slot(), &(struct command){.kind = COMMAND_RULES, .rules = {rules, .is_copy = true}});
     bool ret = result->has_set_rules;
@@ -46,7 +46,7 @@ static bool set_restored_rule(struct rig *rig, uint64_t revision, struct retenti
 
 static bool set_rule(struct rig *rig, uint64_t revision, struct retention limits)
 {
-    return set_restored_rule(rig, revision, limits, /* restored_ms */ 0);
+    return set_restored_rule(rig, revision, limits, /* is_restored */ false);
 }
 
 static struct msg_expired look_with(struct rig *rig, uint64_t now_ms)
@@ -245,7 +245,8 @@ START_TEST(a_restored_channel_is_idle_from_the_restore_on)
     begin(&rig);
     send_with_ttl(&rig, NO_TTL);
 
-    set_restored_rule(&rig, /* revision */ 1, (struct retention){.max_idle_ms = LIMIT_MS}, RESTORED_MS);
+    set_restored_rule(&rig, /* revision */ 1, (struct retention){.max_idle_ms = LIMIT_MS}, /* is_restored */ true);
+    msg_set_began_ms(rig.msg, RESTORED_MS);
     rig_skip(&rig, channel_of("room"), /* through_seq */ 100);
     ck_assert_uint_eq(look(&rig, RESTORED_MS).commands_count, 0);
 

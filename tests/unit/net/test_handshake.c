@@ -598,9 +598,10 @@ END_TEST
 
 static atomic_uint calls;
 
-static void count_call(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
+static void count_call(node_id from, const char *name, const struct cluster_identity *identity,
+                       struct cluster_standing standing, void *arg)
 {
-    (void)from, (void)name, (void)identity, (void)arg;
+    (void)from, (void)name, (void)identity, (void)standing, (void)arg;
     calls++;
 }
 
@@ -892,7 +893,7 @@ static void count_successor(node_id peer, const struct cluster_identity *identit
                             void *arg)
 {
     (void)peer, (void)identity, (void)arg;
-    successors += standing.stage == CLUSTER_ALONE && standing.is_living;
+    successors += standing.is_alone && standing.is_living;
 }
 
 /* Accepts the next connection, and refuses it with this HELLO. */
@@ -926,7 +927,7 @@ START_TEST(a_successor_counts_only_at_the_address_of_a_member)
     rig_member(&rig, 2, address);
     raw_hello_fill(&successor, 2, 1);
     successor.identity = cluster_identity_after_restore(&rig.options.identity, &(struct cluster_identity){.id = {8}});
-    successor.standing = (struct cluster_standing){.stage = CLUSTER_ALONE, .is_living = true};
+    successor.standing = (struct cluster_standing){.is_alone = true, .is_living = true};
     ck_assert_int_eq(greet(&raw, &rig, &successor), ERR_WRONG_IDENTITY);
     raw_close(&raw);
     if (rig_certificates() != NULL) {

@@ -624,7 +624,8 @@ START_TEST(a_halted_slot_answers_no_reads)
     test_call_done(&call);
 
     /* An unknown member calls. The rest of the log will never be applied, so the node must not wait for that. */
-    node_peer_inbound(machine->node, 9, "b", node_identity(machine->node));
+    node_peer_inbound(machine->node, 9, "b", node_identity(machine->node),
+                      (struct cluster_standing){.is_living = true});
     world_run(world, 3000);
     ck_assert_int_eq(node_rejection(machine->node), ERR_OLD_DIRECTORY);
     world_run(world, 10000);

@@ -408,7 +408,8 @@ START_TEST(a_cluster_that_is_called_when_it_has_just_begun_refuses_writes)
     ck_assert(!cluster_identity_is_none(node_identity(world_node(world, 1))));
     world_cut(world, 0, 0, false);
     for (node_id id = 1; id <= 3; id++)
-        node_peer_inbound(world_node(world, id), 4, "4", node_identity(world_node(world, 4)));
+        node_peer_inbound(world_node(world, id), 4, "4", node_identity(world_node(world, 4)),
+                          (struct cluster_standing){.is_living = true});
     world_run(world, 20000);
     world_stop(world, 2);
     test_start(world, 2);
@@ -422,7 +423,8 @@ END_TEST
 START_TEST(a_single_node_that_meets_its_copy_refuses_writes)
 {
     struct world *world = member_world(1, 1, 1);
-    node_peer_inbound(world_node(world, 1), 1, "b", node_identity(world_node(world, 1)));
+    node_peer_inbound(world_node(world, 1), 1, "b", node_identity(world_node(world, 1)),
+                      (struct cluster_standing){.is_living = true});
     world_run(world, 5000);
     expect_dispute(world, 1, "copies of one data directory");
     world_free(world);
@@ -439,7 +441,8 @@ START_TEST(a_caller_stops_a_single_node_only_while_it_calls)
     identity.id[0] ^= _i == 2;
     for (int restarts = 0; restarts < 2; restarts++) {
         for (int i = 0; i < 10; i++) {
-            node_peer_inbound(world_node(world, 1), _i == 1 ? 1 : 9, "b", &identity);
+            node_peer_inbound(world_node(world, 1), _i == 1 ? 1 : 9, "b", &identity,
+                              (struct cluster_standing){.is_living = true});
             world_run(world, 3000);
             ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", NULL), 5000),
                              _i == 0 ? ERR_OLD_DIRECTORY : ERR_UNREADY);
@@ -462,7 +465,7 @@ START_TEST(a_successor_that_only_calls_stops_nothing)
     const struct cluster_identity successor =
         cluster_identity_after_restore(node_identity(world_node(world, 1)), &(struct cluster_identity){.id = {8}});
     for (node_id id = 2; id <= 3; id++)
-        node_peer_inbound(world_node(world, id), 1, "1", &successor);
+        node_peer_inbound(world_node(world, id), 1, "1", &successor, (struct cluster_standing){.is_living = true});
     world_run(world, 5000);
     for (node_id id = 1; id <= 3; id++)
         ck_assert_uint_gt(send_to(world, id, 0, "text"), 0);

@@ -76,9 +76,8 @@ bool state_has_text(const struct state *state, uint32_t slot, struct bytes text)
 
 /* ---- the log ----------------------------------------------------------------------------------------- */
 
-static struct memdisk *new_cluster(const struct cluster_identity *cluster)
+static struct memdisk *begin_cluster(struct memdisk *disk, const struct cluster_identity *cluster)
 {
-    struct memdisk *disk = memdisk_new();
     struct store *store = memrestore_open(disk, "test", 1, SLOTS);
     struct store_batch *batch = store_batch_new(store);
     struct buf row = BUF_INIT;
@@ -96,7 +95,7 @@ struct past *past_new(struct memdisk *restored, struct cluster_identity cluster)
     struct past *past = alloc_zero(sizeof(*past));
     past->cluster = cluster;
     past->time_ms = cluster.began_ms;
-    past->start = restored != NULL ? restored : new_cluster(&cluster);
+    past->start = begin_cluster(restored != NULL ? restored : memdisk_new(), &cluster);
     past->now = state_open(memdisk_clone(past->start));
     arena_init(&past->arena);
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
@@ -288,10 +287,16 @@ struct source past_directory(const struct past *past)
 enum err past_restore(const struct past *past, const struct source *const *sources, uint32_t count,
                       const struct msg_undo *undo, struct memrestore *ret)
 {
+    const struct restore_options whole = {.part = 1, .parts_count = 1, .undo = undo};
+    return past_restore_with(past, sources, count, whole, /* late_ms */ 0, ret);
+}
+
+enum err past_restore_with(const struct past *past, const struct source *const *sources, uint32_t count,
+                           struct restore_options options, uint64_t late_ms, struct memrestore *ret)
+{
     struct restore_source opened[RESTORE_SOURCES_MAX];
-    struct restore_target target = {1, 1, {.began_ms = past->time_ms}, MARGIN};
+    struct restore_target target = {1, past->time_ms + late_ms, MARGIN};
     char names[RESTORE_SOURCES_MAX][24];
-    target.cluster.id[0] = (uint8_t)(past->cluster.id[0] + 1);
     for (uint32_t i = 0; i < count; i++) {
         snprintf(names[i], sizeof(names[i]), "source %u", i + 1);
         opened[i] =
@@ -299,8 +304,90 @@ enum err past_restore(const struct past *past, const struct source *const *sourc
                 ? (struct restore_source){names[i], memrestore_open(sources[i]->disk, "test", 1, SLOTS), .fd = -1}
                 : memrestore_file(names[i], buf_bytes(&sources[i]->bytes));
     }
-    enum err err = memrestore_run(opened, count, &target, undo, ret);
+    options.sources = opened;
+    options.sources_count = count;
+    enum err err = memrestore_run_with(options, &target, ret);
     for (uint32_t i = 0; i < count; i++)
         restore_close_source(&opened[i]);
     return err;
+}
+
+/* ---- a restore in parts ------------------------------------------------------------------------------ */
+
+static void assert_same_slots(const struct ranges *a, const struct ranges *b)
+{
+    for (uint32_t slot = 0; slot < SLOTS; slot++)
+        ck_assert(ranges_has(a, slot) == ranges_has(b, slot));
+}
+
+/* Each part reports the losses and the undo of all slots. */
+static void assert_same_report(const struct restore_report *part, const struct restore_report *whole)
+{
+    ck_assert_uint_eq(part->fingerprint, whole->fingerprint);
+    ck_assert_uint_eq(part->known_ms, whole->known_ms);
+    ck_assert_uint_eq(part->spread.seq_base, whole->spread.seq_base);
+    assert_same_slots(&part->empty_slots, &whole->empty_slots);
+    assert_same_slots(&part->without_old_records, &whole->without_old_records);
+    assert_same_slots(&part->partly_undone, &whole->partly_undone);
+    ck_assert_uint_eq(part->outdated_count, whole->outdated_count);
+    ck_assert_uint_eq(part->lost_count, whole->lost_count);
+    for (uint32_t i = 0; i < whole->lost_count; i++)
+        ck_assert_uint_eq(part->lost[i].count, whole->lost[i].count);
+    ck_assert(part->undone == whole->undone && part->returned == whole->returned);
+    ck_assert_uint_eq(part->kept_count, whole->kept_count);
+}
+
+static struct hash128 hash_of_rules(struct store *store, uint32_t slot)
+{
+    struct store_value value;
+    struct bytes rules = BYTES_NONE;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_RULES, &value, &rules);
+    ck_assert(err == OK || err == ERR_NOT_FOUND);
+    struct hash128 ret = hash128_of(rules, 0);
+    store_value_done(&value);
+    return ret;
+}
+
+/* The digest covers all rows of a slot, and the restore has checked it. The rows of jobs have the machine's time. */
+static void assert_same_slot(struct store *part, struct store *whole, uint32_t slot, bool has_same_clock)
+{
+    struct row_applied got, want;
+    store_last_applied(part, slot, &got);
+    store_last_applied(whole, slot, &want);
+    ck_assert(got.index == want.index && got.term == want.term);
+    ck_assert(hash128_is_equal(got.digest, want.digest) || !has_same_clock);
+    ck_assert(hash128_is_equal(hash_of_rules(part, slot), hash_of_rules(whole, slot)));
+}
+
+void past_compare_parts(const struct past *past, const struct source *const *sources, uint32_t count,
+                        const struct msg_undo *undo, struct rng *rng)
+{
+    struct restore_options options = {.part = 1, .parts_count = 1, .undo = undo};
+    struct memrestore whole, part;
+    uint64_t messages = 0;
+    if (rng_below(rng, 2) == 0)
+        options.hold = bytes_of_string("of-the-restore");
+    enum err err = past_restore_with(past, sources, count, options, /* late_ms */ 0, &whole);
+
+    options.parts_count = (uint32_t)rng_between(rng, 2, SLOTS);
+    for (options.part = 1; options.part <= options.parts_count; options.part++) {
+        uint64_t late_ms = rng_below(rng, 3) == 0 ? 3600000 : 0;
+        ck_assert_int_eq(past_restore_with(past, sources, count, options, late_ms, &part), err);
+        ck_assert_str_eq(buf_string(&part.warnings), buf_string(&whole.warnings));
+        if (err == OK)
+            assert_same_report(&part.report, &whole.report);
+        for (uint32_t slot = 0; err == OK && slot < SLOTS; slot++) {
+            struct row_applied applied;
+            store_last_applied(part.store, slot, &applied);
+            if (slot % options.parts_count == options.part - 1)
+                assert_same_slot(part.store, whole.store, slot, late_ms == 0);
+            else
+                ck_assert_uint_eq(applied.index, 0);
+        }
+        messages += part.report.messages;
+        memrestore_done(&part);
+    }
+    ck_assert(err != OK || messages == whole.report.messages);
+    memrestore_done(&whole);
 }

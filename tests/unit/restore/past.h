@@ -5,6 +5,7 @@
 #define TESTS_UNIT_RESTORE_PAST_H
 
 #include "base/rng.h"
+#include "base/rng.h"
 #include "memrestore.h"
 #include "unit.h"
 #include "wire/command.h"
@@ -102,5 +103,11 @@ struct source past_directory(const struct past *past);
 /* As memrestore_run. The sources are named 'source 1' and so on. */
 enum err past_restore(const struct past *past, const struct source *const *sources, uint32_t count,
                       const struct msg_undo *undo, struct memrestore *ret);
+/* The same with all options, except the sources. The machine's clock is `late_ms` ahead. */
+enum err past_restore_with(const struct past *past, const struct source *const *sources, uint32_t count,
+                           struct restore_options options, uint64_t late_ms, struct memrestore *ret);
+/* Restores in one piece and in parts, with a hold and clocks that `rng` draws, and asserts that the results agree. */
+void past_compare_parts(const struct past *past, const struct source *const *sources, uint32_t count,
+                        const struct msg_undo *undo, struct rng *rng);
 
 #endif

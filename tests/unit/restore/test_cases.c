@@ -919,6 +919,39 @@ START_TEST(a_large_differential_backup_is_complete)
 }
 END_TEST
 
+static uint64_t fingerprint_of(uint32_t sources_count, const char *hold)
+{
+    const struct restore_options options = {.part = 2, .parts_count = 2, .undo = undo, .hold = bytes_of_string(hold)};
+    memrestore_done(&result);
+    ck_assert_int_eq(past_restore_with(past, (const struct source *const[]){&sources[0], &sources[1]}, sources_count,
+                                       options, /* late_ms */ 0, &result),
+                     OK);
+    return result.report.fingerprint;
+}
+
+/* All changes are in slot 0, which part 2 does not have. */
+START_TEST(the_fingerprint_of_a_part_covers_all_slots_and_the_options)
+{
+    begin();
+    send_one(bytes_of_string("one"));
+    sources[0] = past_backup(past, NULL);
+    const struct command delete = {COMMAND_DELETE,
+                                   .delete_ = {.channel = room, .ranges = &(struct range){1, 1}, .ranges_count = 1}};
+    (void)past_apply(past, 0, delete);
+    const struct msg_undo wanted = {&(struct msg_delete_id){0, past->logs[0].last.index}, .deletes_count = 1};
+    sources[1] = past_backup(past, &sources[0]);
+
+    uint64_t plain = fingerprint_of(2, "");
+    ck_assert_uint_ne(fingerprint_of(1, ""), plain);
+    ck_assert_uint_ne(fingerprint_of(2, "reading"), plain);
+    undo = &wanted;
+    ck_assert_uint_ne(fingerprint_of(2, ""), plain);
+    ck_assert_uint_eq(result.report.returned, 1);
+    ck_assert_uint_eq(result.report.messages, 0);
+    end();
+}
+END_TEST
+
 Suite *suite_cases(void)
 {
     return UNIT_SUITE(
@@ -936,5 +969,6 @@ Suite *suite_cases(void)
         a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name, a_forgotten_channel_returns_without_its_limits,
         a_forgotten_channel_stays_away_if_its_delete_was_asked_for_again, no_message_returns_in_front_of_an_older_one,
         a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete,
-        a_sender_is_idle_only_while_her_messages_stay_deleted);
+        a_sender_is_idle_only_while_her_messages_stay_deleted,
+        the_fingerprint_of_a_part_covers_all_slots_and_the_options);
 }

@@ -94,7 +94,7 @@ static void back_up(const char *name)
 
 static enum err restore(void)
 {
-    const struct restore_target target = {1, 1, {{9}, .began_ms = past->time_ms}, MARGIN};
+    const struct restore_target target = {1, past->time_ms, MARGIN};
     enum err err = restore_add_sources(&sources, folder, &result.why);
     if (err == OK)
         err = memrestore_run(sources.items, sources.count, &target, NULL, &result);

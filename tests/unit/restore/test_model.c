@@ -765,6 +765,8 @@ static struct memdisk *check_restore(struct run *run)
     enum err err = past_restore(run->past, want->sources, want->sources_count, NULL, &want->restore);
     ck_assert_msg(err == OK, "%s", want->restore.why.text);
     check_result(run, want);
+    if (one_in(run, 4))
+        past_compare_parts(run->past, want->sources, want->sources_count, NULL, &run->rng);
 
     struct memdisk *ret = memdisk_clone(want->restore.disk);
     state_close(&want->decider);

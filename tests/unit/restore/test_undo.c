@@ -796,6 +796,8 @@ static struct memdisk *check_undo(struct run *run)
 {
     struct undo_case *want = arena_zero(&run->arena, sizeof(*want));
     draw_case(run, want);
+    if (one_in(run, 8))
+        past_compare_parts(run->past, want->sources, want->sources_count, &want->undo, &run->rng);
     enum err err = past_restore(run->past, want->sources, want->sources_count, &want->undo, &want->restore);
     if (err == OK) {
         ck_assert_msg(!want->names_erasure || !want->has_all_sources, "an erasure is not refused");

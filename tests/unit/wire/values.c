@@ -489,7 +489,14 @@ void gen_hello(struct rng *rng, struct arena *arena, struct hello *ret)
     ret->identity.began_ms = rng_next(rng);
     size_t starts = (size_t)rng_below(rng, HELLO_STARTS_MAX + 1) * HELLO_START_BYTES;
     ret->starts = gen_bytes(rng, arena, starts, starts);
-    ret->standing.stage = (uint8_t)rng_below(rng, CLUSTER_STAGES);
+    if (gen_bool(rng)) {
+        ret->part.count = (uint32_t)rng_between(rng, 1, CLUSTER_PARTS_MAX);
+        ret->part.number = (uint32_t)rng_between(rng, 1, ret->part.count);
+        ret->part.fingerprint = rng_next(rng);
+        ret->part.source = (struct cluster_identity){.id = {1}, .began_ms = rng_next(rng)};
+    }
+    ret->standing.is_stopped = gen_bool(rng);
+    ret->standing.is_alone = gen_bool(rng);
     ret->standing.is_living = gen_bool(rng);
 }
 
@@ -614,7 +621,7 @@ static bool same_delete_job(const struct command_delete_job *a, const struct com
 
 static bool same_rules(const struct retention_rules *a, const struct retention_rules *b)
 {
-    bool ret = a->revision == b->revision && a->restored_ms == b->restored_ms && a->count == b->count;
+    bool ret = a->revision == b->revision && a->is_restored == b->is_restored && a->count == b->count;
     for (uint32_t i = 0; ret && i < a->count; i++)
         ret = bytes_is_equal(a->items[i].name, b->items[i].name) &&
               a->items[i].channel_type.encoded == b->items[i].channel_type.encoded &&
@@ -755,7 +762,8 @@ bool same_hello(const struct hello *a, const struct hello *b)
            a->node == b->node && a->to == b->to && a->incarnation == b->incarnation && a->boot == b->boot &&
            memcmp(a->nonce, b->nonce, sizeof(a->nonce)) == 0 && a->feature_level == b->feature_level &&
            a->slot_count == b->slot_count && bytes_is_equal(a->starts, b->starts) &&
-           a->standing.stage == b->standing.stage && a->standing.is_living == b->standing.is_living &&
+           memcmp(&a->part, &b->part, sizeof(a->part)) == 0 && a->standing.is_stopped == b->standing.is_stopped &&
+           a->standing.is_alone == b->standing.is_alone && a->standing.is_living == b->standing.is_living &&
            bytes_is_equal(a->cluster_id, b->cluster_id) && bytes_is_equal(a->peer_address, b->peer_address) &&
            bytes_is_equal(a->http_address, b->http_address) &&
            memcmp(&a->identity, &b->identity, sizeof(a->identity)) == 0 && bytes_is_equal(a->software, b->software) &&

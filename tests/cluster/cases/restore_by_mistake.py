@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A backup is restored on node 3 while nodes 1 and 2 serve. Node 3 exits at each start, also if it was cut off at
-first. In a drill it gets a message before it meets the others, and then stops with its data. The others serve
-throughout. The test does what the texts advise, with the commands that they name."""
+"""A backup is restored on node 3 while nodes 1 and 2 serve. Node 3 serves nothing, and says why. If it lists no other
+node, it stops when they call it. In a drill it gets a message before that, and then stops with its data. The others
+serve throughout. The test does what the texts advise, with the commands that they name."""
 import os
 import re
 import time
@@ -11,7 +11,7 @@ from tests.lib.programs import LETHECTL
 from tests.lib.programs import run as run_program
 from tests.lib.rescue import back_up, lethed, served
 
-TITLE = "a restored node yields to a living cluster: at its start, after a partition, and after a drill"
+TITLE = "a restore on one node of a living cluster: with its list of members, without it, and in a drill"
 CI_SECONDS = 1
 SECONDS = 1
 ROOM = "/v1/channels/2/room/messages"
@@ -36,51 +36,55 @@ def own_alarms(node):
     return {one["kind"]: one["detail"] for one in served(node, "GET", "/v1/alarms")["alarms"] if one["node"] == own}
 
 
-def expect_undisturbed(others, *allowed):
+def expect_undisturbed(others):
     for node in others:
         expect("erased" not in texts(node), f"node {node.id} serves a deleted message")
-        kinds = set(own_alarms(node)) & {"cluster_replaced", "old_nodes", "other_cluster"}
-        expect(kinds <= set(allowed), f"node {node.id} has the alarms {kinds}")
+        kinds = set(own_alarms(node)) & {"cluster_replaced", "other_cluster"}
+        expect(not kinds, f"node {node.id} has the alarms {kinds}")
 
 
-def expect_exit(node):
-    expect(node.wait_end() == 2, "the restored node exits with another code")
-    log = node.log_text(1)
-    expect("start this node empty" in log and "stop all other nodes" in log, f"the ways on are missing:\n{log}")
+def expect_waiting(node, words):
+    wait_until(lambda: words in node.ask("GET", "/readyz", expect=503).json["detail"], PATIENCE, words, pause=0.1)
+    expect(words in ctl(node, "status")[1], "lethectl status does not say why the node waits")
+    for path in (ROOM + "?consistency=local", "/v1/channels?consistency=local"):
+        expect(node.get(path)[0] >= 500, f"a restored node that waits serves {path}")
 
 
-def exits_at_each_start(third, others):
-    for _ in range(3):
-        expect_exit(third.start())
-        expect("lethed: serving" not in third.log_text(1), "the service manager was told that the node serves")
-        expect_undisturbed(others)
-
-
-def exits_after_a_partition(cluster, third, others):
-    cluster.cut_off(third)
-    third.start().wait_ready()
+def waits_for_the_others(cluster, third, others):
+    cluster.cut_off(third, refuse=True)
+    expect_waiting(third.start().wait_ready(path="/livez"), "waits for node 1, 2")
     cluster.proxy.heal()
-    expect_exit(third)
+    expect_waiting(third, "start empty")
     expect_undisturbed(others)
 
 
-def stops_after_a_drill(cluster, third, others):
+def stops_when_called(third, others):
+    third.kill()
+    third.start().wait_ready(path="/livez")
+    wait_until(lambda: "cluster_replaced" in own_alarms(third), PATIENCE, "the restored node stops", pause=0.1)
+    expect_undisturbed(others)
+
+
+def clear_command(node):
+    return re.search(r"'lethectl (alarm clear \S+)'", ctl(node, "alarm", "list")[1])[1].split()
+
+
+def stops_after_a_drill(cluster, third, others, living_at):
     cluster.cut_off(third)
-    third.start().wait_ready()
+    wait_until(lambda: ctl(third, *clear_command(third))[0] == 0, PATIENCE, "the alarm is cleared", pause=0.5)
+    third.wait_ready()
     send(third, "drill")
-    time.sleep(LIVING_SECONDS + 2)  # a lower bound: no interface shows that the others count as living
+    time.sleep(max(0, living_at - time.monotonic()))
     cluster.proxy.heal()
 
     wait_until(lambda: "cluster_replaced" in own_alarms(third), PATIENCE, "the restored node stops", pause=0.1)
     expect(third.ask("GET", ROOM, expect=503).json["code"] == "cluster_replaced", "the restored node serves")
-    wait_until(lambda: "old_nodes" in own_alarms(others[0]), PATIENCE, "the cluster reports it", pause=0.1)
-    expect_undisturbed(others, "old_nodes")
-    expect(set(own_alarms(third)) & {"old_nodes", "missing_nodes"} == set(), "it advises against the living nodes")
+    expect_undisturbed(others)
 
 
 def can_be_chosen(cluster, third):
     """The command of the alarm works on the stopped node, but only when the other cluster is gone."""
-    words = re.search(r"'lethectl (alarm clear \S+)'", ctl(third, "alarm", "list")[1])[1].split()
+    words = clear_command(third)
     code, text = ctl(third, *words)
     expect(code != 0 and "still exists" in text, text)
 
@@ -117,13 +121,18 @@ def run(context):
     os.rename(third.data_dir, os.path.join(context.directory, "lost"))
     lethed("restore", "--from", backup, "--data-dir", third.data_dir, "--yes", code=0, text="needs no restore")
 
-    exits_at_each_start(third, others)
-    exits_after_a_partition(cluster, third, others)
-    stops_after_a_drill(cluster, third, others)
+    living_at = time.monotonic() + LIVING_SECONDS + 5  # a lower bound: no interface shows that a node is living
+    members = third.settings["cluster"]["members"]
+    waits_for_the_others(cluster, third, others)
+    third.settings["cluster"]["members"] = members[2:]
+    third.write_config()
+    stops_when_called(third, others)
+    stops_after_a_drill(cluster, third, others, living_at)
     can_be_chosen(cluster, third)
     can_be_saved(context, third)
 
+    third.settings["cluster"]["members"] = members
+    third.write_config()
     third.start()
     wait_until(lambda: third.is_ready("/readyz"), 3 * PATIENCE, "the empty node has joined", pause=0.2)
     expect(texts(third) == ["kept"], f"node 3 has {texts(third)}")
-    wait_until(lambda: "old_nodes" not in own_alarms(first), PATIENCE, "the alarm ends", pause=0.2)
