@@ -2531,7 +2531,7 @@ paths:
       - admin
       summary: >-
         Moves slots so that they are spread evenly over nodes and zones. With `dry_run`, returns only the plan. Use this
-        after the zones of nodes have changed, or to change the number of replicas.
+        to change the number of replicas.
       description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
@@ -2646,7 +2646,7 @@ paths:
       - admin
       summary: Lists the alarms of all nodes.
       description: >-
-        `nospace`, `slow_disk`, `degraded`, `stale_credentials`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
+        `nospace`, `slow_disk`, `degraded`, `stale_credentials`, `zone_at_risk`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
         `clock_jumped` confirms the new time for all nodes, and expiry continues. Clearing `degraded` makes the
         cluster trust the node again at once. `diverged`, `corrupt`, `other_cluster`, `cluster_replaced` and
         `node_replaced` remain until they are cleared, also after a restart.
@@ -4551,10 +4551,6 @@ components:
         address:
           type: string
           description: host:port at which the new node listens for other nodes
-        zone:
-          type: string
-          minLength: 0
-          maxLength: 64
         replaces:
           type: integer
           minimum: 1
@@ -5542,6 +5538,7 @@ components:
           - other_cluster
           - node_replaced
           - cluster_replaced
+          - zone_at_risk
           - missing_nodes
         node:
           type: integer

@@ -35,6 +35,12 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: lethe, app.kubernetes.io/component: node}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: lethe, app.kubernetes.io/component: node}
       containers:
         - name: lethed
           image: lethe:latest
@@ -44,6 +50,9 @@ spec:
           env:
             # The root of a volume has lost+found, and other users can read it.
             - {name: LETHE_NODE_DATA_DIR, value: /var/lib/lethe/data}
+            # Kubernetes 1.35 copies this label from the machine. Without it, the node has no zone.
+            - name: LETHE_NODE_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: LETHE_CLUSTER_MEMBERS
               value: lethe-0.lethe-nodes:11110,lethe-1.lethe-nodes:11110,lethe-2.lethe-nodes:11110
             - {name: LETHE_CLUSTER_TLS_AUTHORITY, value: /etc/lethe/tls/ca.crt}

@@ -75,6 +75,14 @@ groups:
           summary: "{{ $value }} slots led by {{ $labels.instance }} would lose their majority if one more node fails"
           description: "All nodes are up, but some do not reach each other."
           runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethequorumatrisk
+      - alert: LetheZoneAtRisk
+        expr: max by (job, cluster) (lethe_alarms{kind="zone_at_risk"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of one zone would stop slots"
+          description: "Their replicas have not moved to other zones yet. 'lethectl alarm list' says why."
+          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethezoneatrisk
       - alert: LetheNodesMissing
         expr: max by (job, cluster) (lethe_alarms{kind="missing_nodes"}) > 0
         for: 5m

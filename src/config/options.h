@@ -120,7 +120,7 @@ struct config_list {
     NODE(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, 10000, 0, 1000000000, "entries", RELOAD, \
       "Minimum number of entries to keep in total, counting also those that are not applied yet.") \
     NODE(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, 64 * CONFIG_MIB, CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
-      "Size above which the log of a slot drops its oldest entries, in spite of the minimums.") \
+      "Size above which the log of a slot drops its oldest entries, in spite of the minimums. It keeps those that a replica needs after a running copy.") \
     NODE(delete_log_retention_ms, "delete_log.retention_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
       "How long a record is kept. It stays longer while a replica has not carried out its delete.") \
     NODE(delete_log_max_records, "delete_log.max_records", NUMBER, 1000000, 1, 1000000000, "records", RELOAD, \

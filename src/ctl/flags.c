@@ -136,7 +136,6 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("watch", 0, OPTIONAL_TIME, &flags->watch_ms, "TIME", "repeat at this interval (default: 2s)", .min = 100, .max = DAY_MS, .is_given = &flags->has_watch),
         FLAG("count", 0, NUMBER, &flags->count, "N", "show the status N times", .min = 1, .is_given = &flags->has_count),
         FLAG("follow", 'f', SWITCH, &flags->is_following, NULL, "continue with new messages"),
-        FLAG("zone", 0, TEXT, &flags->zone, "ZONE", "failure domain of the node, such as a rack"),
         FLAG("keys", 0, TEXT, &flags->keys, "FILE", "verify the certificate with the nodes' public keys in FILE, from 'key list'"),
         FLAG("salt", 0, TEXT, &flags->salt, "SALT", "salt of the erasure, needed to check whom it was for (default: from the .salt file beside the certificate)"),
         FLAG("verbose", 0, SWITCH, &flags->is_verbose, NULL, "also show the key and the slots of each node"),

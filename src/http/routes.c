@@ -162,7 +162,7 @@ const struct route routes[] = {
     {"GET", "/v1/admin/config", "config", config_run, ROLE_ADMIN, .offers = JSON},
 
     {"POST", "/v1/admin/nodes", "add_node", nodes_add_run, ROLE_ADMIN, .offers = JSON, .takes = TAKES_JSON,
-     .members = "name address zone replaces dry_run"},
+     .members = "name address replaces dry_run"},
     {"POST", "/v1/admin/nodes/{node_id}:drain", "drain_node", nodes_drain_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "dry_run"},
     {"POST", "/v1/admin/nodes/{node_id}:undrain", "undrain_node", nodes_undrain_run, ROLE_ADMIN, .offers = JSON,

@@ -183,7 +183,7 @@ struct net_answer {
     struct cluster_part part;
     bool speaks;      /* the node has a protocol version in common with this build */
     enum err refusal; /* why the node would refuse a link from this node; OK: it would accept */
-    char cluster_id[NET_CLUSTER_ID_MAX_BYTES + 1];
+    char cluster_id[NET_CLUSTER_ID_MAX_BYTES + 1], zone[NET_ZONE_MAX_BYTES + 1];
 };
 /* Receives the result of net_probe. If no node answered, `answer` is NULL and `why` has the reason. Both are valid
  * only during the call. Thread: loop */

@@ -105,6 +105,7 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
                                         .speaks = hello_common_version(hello) != 0};
     memcpy(probe->answer.name, hello->name, NAME_SIZE);
     copy_truncated(probe->answer.cluster_id, sizeof(probe->answer.cluster_id), hello->cluster_id);
+    copy_truncated(probe->answer.zone, sizeof(probe->answer.zone), hello->zone);
 
     probe->is_answered = true;
     end_soon(probe);

@@ -71,6 +71,7 @@ struct node_found {
     struct cluster_identity identity; /* none if the node is blank */
     struct cluster_standing standing;
     struct cluster_part part;
+    const char *zone;              /* borrowed for the call; "": none */
     const char *cluster_id, *text; /* text: why there was no answer; borrowed for the call */
 };
 /* Delivers the result of world.probe, with the `number` that the node has passed to it. */

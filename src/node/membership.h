@@ -17,14 +17,14 @@ enum {
 };
 
 enum node_member_what {
-    /* Adds the node with name, address and zone. id 0: the cluster chooses the id. replaces: the id of a node to
+    /* Adds the node with this name and address. id 0: the cluster chooses the id. replaces: the id of a node to
      * remove in the same change. If both nodes have the same name, the new node inherits the old one's slots, zone
      * and state */
     NODE_MEMBER_ADD,
     NODE_MEMBER_DRAIN,   /* moves a node's leaderships, and if possible its replicas, to other nodes */
     NODE_MEMBER_UNDRAIN, /* allows a drained node to hold leaders and replicas again */
     NODE_MEMBER_REMOVE,  /* removes a node permanently, after its replicas have moved to other nodes */
-    NODE_MEMBER_PLAN,    /* places the slots again, after a change of zones or with another replica_count */
+    NODE_MEMBER_PLAN,    /* places the slots again, possibly with another replica_count */
     NODE_MEMBER_CANCEL,  /* cancels the operation with this revision, if it is running */
     /* After an upgrade: raises the feature level of the cluster, which then refuses older builds */
     NODE_MEMBER_FINALIZE,
@@ -39,7 +39,6 @@ struct node_member_change {
     bool dry_run;          /* only check and plan */
     char name[NAME_SIZE];
     char address[NODE_ADDRESS_MAX_BYTES];
-    char zone[NODE_ZONE_MAX_BYTES + 1];
 };
 /* Encodes the change for node_call.command. The caller owns the returned reference. */
 struct blob *node_member_encode(const struct node_member_change *change);

@@ -250,7 +250,6 @@ struct node_call_private {
     bool is_admitted;              /* counts towards submit_max_commands */
     bool is_remote;                /* from another node */
     bool is_part;                  /* one member's part of a call to all members: concerns only the local replica */
-    bool is_probed;                /* MEMBER: the new node was checked */
     node_id node_to_avoid;         /* READ: the last node that failed to answer; 0: none */
     uint64_t asked_ms;             /* READ: when it was sent to another node; CHECK: when it reached this replica */
 };

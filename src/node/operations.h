@@ -163,6 +163,7 @@ uint64_t node_last_backup_ms(const struct node *node, enum node_backup_kind kind
     X(OTHER_CLUSTER, "other_cluster", true)                                                                            \
     X(NODE_REPLACED, "node_replaced", true)                                                                            \
     X(CLUSTER_REPLACED, "cluster_replaced", true)                                                                      \
+    X(ZONE_AT_RISK, "zone_at_risk", false)                                                                             \
     X(MISSING_NODES, "missing_nodes", false)
 
 enum node_alarm_kind {

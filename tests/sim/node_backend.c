@@ -401,6 +401,18 @@ static enum step do_delay(struct world *world, const struct words *words)
     return STEP_OK;
 }
 
+/* zone N LETTER: the node is restarted in this zone. */
+static enum step do_zone(struct world *world, const struct words *words)
+{
+    LIVE(machine)
+    if (words->words_count < 3)
+        return STEP_UNKNOWN;
+    world_crash(world, machine->id, MEMDISK_KEEP_ALL);
+    machine->zone[0] = words->word[2][0];
+    sim_start(machine);
+    return STEP_OK;
+}
+
 /* pardon N: an operator clears the alarm `degraded`. */
 static enum step do_pardon(struct world *world, const struct words *words)
 {
@@ -626,6 +638,7 @@ static const struct {
     {"sick", verb_sick},
     {"delay", do_delay},
     {"pardon", do_pardon},
+    {"zone", do_zone},
     {"member", verb_member},
     {"wipe", verb_wipe},
     {"lose", verb_lose},

@@ -101,6 +101,43 @@ void check_replica_count(struct world *world, const struct members *table)
     }
 }
 
+/* Whether the slot keeps a majority without any one zone. A node without a zone is a zone of its own. */
+static bool survives_each_zone(struct world *world, const struct members_replica_set *replica_set)
+{
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        const char *zone = world->machines[replica_set->ids[i]].zone;
+        uint32_t left = 0;
+        for (uint8_t k = 0; k < replica_set->count; k++)
+            left += k != i && (zone[0] == '\0' || strcmp(world->machines[replica_set->ids[k]].zone, zone) != 0);
+        if (left <= replica_set->count / 2u)
+            return false;
+    }
+    return true;
+}
+
+/* I116. Tries all sets of active members, to see whether a better one exists. */
+static bool should_span_zones(struct world *world, const struct members *table,
+                              const struct members_replica_set *replica_set)
+{
+    if (survives_each_zone(world, replica_set))
+        return false;
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        if (members_is_live(&table->rows[i]) && world_has_lost_disk(world, table->rows[i].id))
+            return false;
+
+    for (unsigned ids = 0; ids < 1u << world->nodes; ids++) {
+        struct members_replica_set other = {0};
+        for (node_id id = 1; id <= world->nodes; id++) {
+            const struct members_row *row = members_find(table, id);
+            if ((ids >> (id - 1) & 1) != 0 && row != NULL && row->state == MEMBERS_ACTIVE)
+                other.ids[other.count++] = id;
+        }
+        if (other.count == replica_set->count && survives_each_zone(world, &other))
+            return true;
+    }
+    return false;
+}
+
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader)
 {
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
@@ -118,6 +155,8 @@ bool world_is_settled(struct world *world, slot_id slot, const struct raft_statu
             (members_is_live(&table->rows[i]) && world->machines[table->rows[i].id].is_away))
             return false;
     const struct members_replica_set *replica_set = &table->replica_sets[slot];
+    if (should_span_zones(world, table, replica_set))
+        return false;
     const struct raft_config *config = &leader->config;
     return !leader->config_pending && config->voters_old_count == 0 && config->voters_count == replica_set->count &&
            memcmp(config->voters, replica_set->ids, replica_set->count * sizeof(replica_set->ids[0])) == 0;
@@ -141,7 +180,7 @@ static bool knows_nobody_left(struct world *world, node_id id)
 }
 
 /* ---- commands ------------------------------------------------------------------------------------------- */
-/* member N add|remove|drain|undrain id=4 [replaces=3] [zone=a] [as=] and
+/* member N add|remove|drain|undrain id=4 [replaces=3] [as=] and
  * member N plan [replicas=5] | cancel | finalize: places slots again, cancels the change in progress, or
  * finalizes an upgrade. */
 enum step verb_member(struct world *world, const struct words *words)
@@ -186,8 +225,6 @@ enum step verb_member(struct world *world, const struct words *words)
         memcpy(change.name, world->members[change.id - 1].name, sizeof(change.name));
         snprintf(change.address, sizeof(change.address), "node%llu:1", LLU(change.id));
     }
-    const char *zone = words_option(words, "zone");
-    snprintf(change.zone, sizeof(change.zone), "%s", zone == NULL ? "" : zone);
     enum step step = clients_member(world->sim->clients, machine, &change, words);
     machine_turn(machine);
     return step;

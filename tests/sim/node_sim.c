@@ -168,6 +168,14 @@ static bool all_have_begun(void *arg)
     return true;
 }
 
+/* zones=aab-c: one letter for each machine, or - for no zone. */
+static void read_zones(struct world *world, const struct words *words)
+{
+    const char *zones = words_option(words, "zones");
+    for (node_id id = 1; zones != NULL && id <= MIN(world->nodes, strlen(zones)); id++)
+        world->machines[id].zone[0] = zones[id - 1] == '-' ? '\0' : zones[id - 1];
+}
+
 struct world *sim_new(const struct words *words, struct buf *transcript)
 {
     struct world_options options;
@@ -187,6 +195,7 @@ struct world *sim_new(const struct words *words, struct buf *transcript)
     sim->readers = readers_new(world);
     for (node_id id = 1; id <= world->nodes; id++)
         world->machines[id].history = &sim->histories[id];
+    read_zones(world, words);
     versions_init(world, words);
     for (node_id id = 1; id <= world->founders; id++)
         sim_start(&world->machines[id]);

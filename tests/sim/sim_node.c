@@ -115,6 +115,11 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     if (d->has_members)
         buf_printf(line, " members=1 joiners=%u replicas=%u", d->nodes - d->founders - d->spares,
                    one_in(rng, 4) ? 5 : 3);
+    if (d->has_members && one_in(rng, 2)) {
+        buf_append_string(line, " zones=");
+        for (unsigned i = 0; i < d->nodes; i++)
+            buf_put_u8(line, "aabbc"[rng_below(rng, 5)]);
+    }
     if (d->spares > 0)
         buf_printf(line, " spares=%u", d->spares);
     d->has_versions = d->has_members && one_in(rng, 3);
@@ -482,8 +487,6 @@ static void draw_member(struct rng *rng, struct buf *line, void *state)
     buf_printf(line, "member %u add id=%u", at, id);
     if (one_in(rng, 3))
         buf_printf(line, " replaces=%u", any_node(rng, d));
-    if (one_in(rng, 3))
-        buf_printf(line, " zone=%c", one_in(rng, 2) ? 'a' : 'b');
     buf_put_u8(line, '\n');
 }
 

@@ -292,7 +292,6 @@ static int add_node(struct ctl *ctl, uint64_t replaced_id, const char *member)
         .question = replaced_id != 0 ? "Replace the node?" : "Add the node?"};
     buf_append_string(&change.path, "/v1/admin/nodes");
     change.body = JTREE_OBJECT({"name", jtree_text(name)}, {"address", jtree_text(address)},
-                               {"zone", ctl->flags.zone != NULL ? jtree_text(ctl->flags.zone) : NULL},
                                {"replaces", replaced_id != 0 ? jtree_u64(replaced_id) : NULL});
     return run_and_free_change(ctl, &change);
 }

@@ -34,7 +34,7 @@ struct ctl_flags {
     const char *consistency, *from_uid, *client_msg_no, *encoding;
     const char *reason, *operator_name, *before, *channel;
     const char *file, *manifest, *base; /* file: NULL is standard output */
-    const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
+    const char *since, *until, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
     bool is_verbose;
     const char *to_node; /* the value of --to: a node's name or id */

@@ -118,8 +118,6 @@ static enum err parse_new_node(struct request *req, struct node_member_change *c
                       "'address' is needed: the host:port at which the new node listens for other nodes");
 
     if (err == OK)
-        err = json_fields_text(body, "zone", change->zone, sizeof(change->zone), why);
-    if (err == OK)
         err = json_fields_bool(body, "dry_run", &change->dry_run, why);
 
     change->replaces = (node_id)replaced_node_id;

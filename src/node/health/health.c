@@ -36,14 +36,14 @@ enum {
 /* Who should rather lead: a node gives way to a voter that is earlier in this list. The numbers are sent to peers. */
 enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_SLOW, FITNESS_BAD_LINK, FITNESS_UNWILLING };
 
-struct window {
+struct samples {
     uint16_t samples_ms[WINDOW]; /* a ring */
     uint8_t count, next;
 };
 
 /* The syncs or the reads of this node. Each second gives one sample, which is their mean. */
 struct disk_delays {
-    struct window window;
+    struct samples window;
     uint64_t total_us, count; /* in this second */
     uint16_t latest_ms;       /* the sample of the last second that had any */
 };
@@ -51,7 +51,7 @@ struct disk_delays {
 /* This node's pings to a peer. Times are those of world.boot_ms. */
 struct link {
     node_id peer; /* 0: unused */
-    struct window window;
+    struct samples window;
     uint16_t distance_ms;
     uint64_t asked_ms;  /* the oldest ping without an answer; 0: there is none */
     uint32_t waited_s;  /* for that answer. It is counted, so that a pause of this node does not add to it */
@@ -89,14 +89,14 @@ static uint16_t clamp_delay(uint64_t ms)
     return (uint16_t)MIN(ms, (uint64_t)FRAME_DELAY_MAX_MS);
 }
 
-static void window_add(struct window *window, uint16_t ms)
+static void window_add(struct samples *window, uint16_t ms)
 {
     window->samples_ms[window->next] = ms;
     window->next = (window->next + 1) % WINDOW;
     window->count = MIN(window->count + 1, WINDOW);
 }
 
-static struct frame_delay window_bounds(const struct window *window)
+static struct frame_delay window_bounds(const struct samples *window)
 {
     uint16_t longest_ms[AT_LEAST_RANK] = {0}; /* in descending order */
     for (size_t i = 0; i < WINDOW; i++) {

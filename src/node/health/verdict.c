@@ -208,7 +208,8 @@ void verdict_describe(const struct node_verdict *verdict, char *ret_text, size_t
         break;
     case NODE_WELL:
     case NODE_CAUSES:
-        abort();
+        (void)snprintf(ret_text, size, "it is well");
+        break;
     }
 }
 

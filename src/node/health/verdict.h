@@ -31,7 +31,7 @@ struct observations {
 
 struct node_verdict verdict_of(const struct observations *seen);
 
-/* Writes the reason of a verdict other than NODE_WELL, such as "syncs take 480 ms, 2 ms on the others". */
+/* Writes the reason of a verdict, such as "syncs take 480 ms, 2 ms on the others". */
 void verdict_describe(const struct node_verdict *verdict, char *ret_text, size_t size);
 
 #endif

@@ -6,12 +6,14 @@
  * effect if another command has changed the table first.
  *
  * The leader also makes changes without a request. It records the incarnation of a new node, after which no other
- * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. And it
- * marks a leaving node as removed once all slots are settled. */
+ * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. It marks a
+ * leaving node as removed once all slots are settled. And it places the slots again if they lack replicas, or do not
+ * span the zones. */
 #include <stdio.h>
 #include <string.h>
 
 #include "node/calls/calls.h"
+#include "node/health/alarm.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 #include "wire/command.h"
@@ -134,7 +136,7 @@ static enum err check_new_member(const struct members *table, const struct node_
 }
 
 /* Validates the new node and adds its row to the table. Chooses change->id if it is 0. */
-static enum err add_row(struct members *table, struct node_member_change *change, struct why *why)
+static enum err add_row(struct members *table, struct node_member_change *change, const char *zone, struct why *why)
 {
     /* If the name is a number, such as "4", prefer that number as the id. */
     if (change->id == 0)
@@ -147,7 +149,7 @@ static enum err add_row(struct members *table, struct node_member_change *change
     row->state = MEMBERS_ACTIVE;
     memcpy(row->name, change->name, sizeof(row->name));
     (void)snprintf(row->address, sizeof(row->address), "%s", change->address);
-    (void)snprintf(row->zone, sizeof(row->zone), "%s", change->zone);
+    (void)snprintf(row->zone, sizeof(row->zone), "%s", zone);
     return OK;
 }
 
@@ -163,8 +165,8 @@ static enum err set_leaving(struct members *table, node_id id, struct why *why)
 }
 
 /* Adds the new node to `next`, and marks the member that it replaces, if any, as leaving. */
-static enum err add_member(const struct node *node, struct node_member_change *change, struct members *next,
-                           struct why *why)
+static enum err add_member(const struct node *node, struct node_member_change *change, const char *zone,
+                           struct members *next, struct why *why)
 {
     /* Without 'cluster.members', this node listens for no peers, so the new node could not connect to it. */
     if (node->has_no_member_list) {
@@ -172,7 +174,7 @@ static enum err add_member(const struct node *node, struct node_member_change *c
                        "this node does not listen for peers: name it in 'cluster.members', and restart it");
     }
 
-    enum err err = add_row(next, change, why);
+    enum err err = add_row(next, change, zone, why);
     if (err != OK)
         return err;
     if (change->replaces != 0)
@@ -578,12 +580,12 @@ static void copy_as_next_revision(const struct node *node, struct members *next)
 }
 
 /* Applies the requested change to `next`, but does not plan new replica sets for the slots. */
-static enum err apply_to_members(const struct node *node, struct node_member_change *change, struct members *next,
-                                 struct why *why)
+static enum err apply_to_members(const struct node *node, struct node_member_change *change, const char *zone,
+                                 struct members *next, struct why *why)
 {
     switch (change->what) {
     case NODE_MEMBER_ADD:
-        return add_member(node, change, next, why);
+        return add_member(node, change, zone, next, why);
     case NODE_MEMBER_REMOVE:
         return set_leaving(next, change->id, why);
     case NODE_MEMBER_DRAIN:
@@ -627,8 +629,8 @@ static void place_slots(const struct node *node, struct members *next)
 
 /* Applies the change to the rows and the replica sets of `next`, and records it there as a running operation. A cancel,
  * and the finalizing of an upgrade, are applied but start no operation. */
-static enum err apply_change(const struct node *node, struct node_member_change *change, struct members *next,
-                             struct why *why)
+static enum err apply_change(const struct node *node, struct node_member_change *change, const char *zone,
+                             struct members *next, struct why *why)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *namesake = find_namesake(table, change);
@@ -638,7 +640,7 @@ static enum err apply_change(const struct node *node, struct node_member_change 
     if (namesake != NULL && node_peer_is_up(node, namesake->id))
         return why_set(why, ERR_CONFLICT, "another process with the name %s is a member, and is up", namesake->name);
 
-    enum err err = apply_to_members(node, change, next, why);
+    enum err err = apply_to_members(node, change, zone, next, why);
     if (err != OK)
         return err;
     if (namesake != NULL)
@@ -659,8 +661,8 @@ static enum err apply_change(const struct node *node, struct node_member_change 
     return OK;
 }
 
-enum err change_make_table(const struct node *node, struct node_member_change *change, struct members *next,
-                           struct why *why)
+enum err change_make_table(const struct node *node, struct node_member_change *change, const char *zone,
+                           struct members *next, struct why *why)
 {
     const struct members *table = &node->membership->table;
     copy_as_next_revision(node, next);
@@ -672,7 +674,7 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     if (next->feature_level == 0)
         next->feature_level = highest_common_level(next);
 
-    enum err err = apply_change(node, change, next, why);
+    enum err err = apply_change(node, change, zone, next, why);
     if (err != OK)
         return err;
 
@@ -806,7 +808,7 @@ static void propose_and_answer(struct group *group, struct node_call *call, cons
     waiter_add_command(group, call);
 }
 
-void member_change(struct group *group, struct node_call *call)
+void change_continue(struct group *group, struct node_call *call, const char *zone)
 {
     struct node *node = group->node;
     struct node_member_change change;
@@ -834,7 +836,7 @@ void member_change(struct group *group, struct node_call *call)
 
     struct members next = {0};
     struct why why = {0};
-    enum err err = change_make_table(node, &change, &next, &why);
+    enum err err = change_make_table(node, &change, zone != NULL ? zone : "", &next, &why);
     if (err != OK) {
         members_done(&next);
         waiter_finish(node, call, err, why.text);
@@ -842,10 +844,15 @@ void member_change(struct group *group, struct node_call *call)
     }
 
     /* A call that adds a node passes through this function twice: before its probe, and after it. */
-    bool awaits_probe = change.what == NODE_MEMBER_ADD && probe_start(node, call, &change);
+    bool awaits_probe = change.what == NODE_MEMBER_ADD && zone == NULL && probe_start(node, call, &change);
     if (!awaits_probe)
         propose_and_answer(group, call, &change, &next);
     members_done(&next);
+}
+
+void member_change(struct group *group, struct node_call *call)
+{
+    change_continue(group, call, /* zone */ NULL);
 }
 
 void member_change_applied(struct node *node, struct node_call *call, const struct msg_result *result)
@@ -916,7 +923,7 @@ enum err change_add_configured(struct node *node, struct why *why)
             change.id = 0; /* add_row chooses the id */
             memcpy(change.name, member->name, sizeof(change.name));
             (void)snprintf(change.address, sizeof(change.address), "%s", member->address);
-            err = add_row(&next, &change, why);
+            err = add_row(&next, &change, node->membership->growth.zones[i], why);
         }
     }
 
@@ -994,8 +1001,52 @@ static bool lacks_replicas(const struct members *table)
     return table->replica_sets_count > 0 && table->replica_sets[0].count < MIN(staying_count, table->replica_count);
 }
 
+/* Counts the slots that the loss of one zone would stop, although the nodes allow better. A slot that is moving counts
+ * with its old replicas. Sets *ret_zone to one such zone. */
+static uint32_t count_slots_at_risk(const struct node *node, const char **ret_zone)
+{
+    const struct membership *membership = node->membership;
+    const struct members *table = &membership->table;
+    if (!placement_can_span_zones(table))
+        return 0;
+
+    uint32_t count = 0, move = 0; /* the moves are in the order of their slots */
+    for (slot_id slot = 0; slot < table->replica_sets_count; slot++) {
+        const char *zone = placement_fatal_zone(table, &table->replica_sets[slot]);
+        if (move < table->operation.moves_count && table->operation.moves[move].slot == slot) {
+            if (zone == NULL && membership->slots[slot].settled_revision != table->revision)
+                zone = placement_fatal_zone(table, &table->operation.moves[move].from);
+            move++;
+        }
+        if (zone != NULL) {
+            *ret_zone = zone;
+            count++;
+        }
+    }
+    return count;
+}
+
+/* Holds the alarm zone_at_risk on the leader of slot 0. Returns whether the slots should be placed again now. */
+static bool watch_zones(struct node *node)
+{
+    const char *zone = NULL;
+    uint32_t count = node->groups[0].role == RAFT_LEADER ? count_slots_at_risk(node, &zone) : 0;
+    if (count == 0) {
+        alarm_end(node, NODE_ALARM_ZONE_AT_RISK);
+        return false;
+    }
+
+    /* A plan ignores which nodes are down, and a replica that moves to such a node would not arrive. */
+    bool are_all_up = list_down_nodes(node).count == 0;
+    alarm_hold(node, NODE_ALARM_ZONE_AT_RISK, "%u of %u slots would stop with the loss of one zone, such as '%s': %s",
+               count, node->groups_count, zone,
+               are_all_up ? "their replicas are being moved" : "their replicas move when all nodes are up");
+    return are_all_up && announce_count_settled(node) == node->groups_count;
+}
+
 void change_each_second(struct node *node)
 {
+    bool should_span_zones = watch_zones(node);
     if (change_must_wait(node))
         return;
 
@@ -1004,7 +1055,8 @@ void change_each_second(struct node *node)
 
     bool is_initial = node->membership->table.revision == 0;
     bool should_propose = is_initial ? make_first_revision(node, &next) : record_reports_and_progress(node, &next);
-    if (lacks_replicas(&next) && node->membership->table.operation.state != MEMBERS_OPERATION_RUNNING) {
+    bool is_moving = node->membership->table.operation.state == MEMBERS_OPERATION_RUNNING;
+    if (!is_moving && (lacks_replicas(&next) || should_span_zones)) {
         place_slots(node, &next);
         operation_start(&node->membership->table, &next, &(struct node_member_change){.what = NODE_MEMBER_PLAN},
                         node_time_ms(node));

@@ -343,6 +343,8 @@ bool grow_handle_probe(struct node *node, uint64_t number, const struct node_fou
 
     growth->probe_number = 0;
     growth->are_all_addable &= handle_probe_answer(node, &node->options.members[growth->probed_index], found);
+    if (growth->are_all_addable)
+        (void)snprintf(growth->zones[growth->probed_index], sizeof(growth->zones[0]), "%s", found->zone);
 
     /* Probe the next listed node. Only a complete round can add nodes. */
     uint32_t next_index = next_missing(node, growth->probed_index + 1);

@@ -3,8 +3,8 @@
  * replicas as an even spread needs:
  *
  *   1. A slot keeps the nodes that may still hold it.
- *   2. If two replicas of a slot are in one zone and another zone has none, one of them moves there.
- *   3. Missing replicas go to the nodes with the fewest slots, to zones without a replica first.
+ *   2. While one zone has at least two replicas of a slot more than another, one of them moves there.
+ *   3. Missing replicas go to the nodes with the fewest slots, to the zones with the fewest replicas first.
  *   4. While a node has at least two slots more than another one, a slot moves between them. If
  *      zones forbid that move, a chain of moves is used: each node in between gets one slot and gives one away.
  *
@@ -186,23 +186,22 @@ static void keep_allowed_holders(struct planner *planner, struct members_replica
             add_to_replica_set(planner, replica_set, old.ids[i]);
 }
 
-/* Step 2: moves replicas that share a zone to zones without a replica. It takes the replica with the heaviest burden
+/* Step 2: moves replicas that share a zone to zones with fewer. It takes the replica with the heaviest burden
  * first, and stops at the first one that need not or cannot move. */
 static void spread_zones(struct planner *planner, struct members_replica_set *replica_set)
 {
     /* Each iteration moves one replica, and a slot has at most RAFT_MEMBERS_MAX replicas. */
     for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && replica_set->count > 1; i++) {
         struct holder *from = find_best_to_remove(planner, replica_set);
-        bool shares_zone = count_in_zone(planner, replica_set, from->zone, /* not_counted */ from->id) > 0;
-        if (!shares_zone)
+        uint32_t in_old_zone = count_in_zone(planner, replica_set, from->zone, /* not_counted */ from->id);
+        if (in_old_zone == 0)
             return;
 
         /* A better spread over zones is not worth a move to a node that is draining or down. */
         struct holder *to = find_best_to_add(planner, replica_set, /* replaced */ from->id);
         if (to == NULL || handicap_of(to) > 0)
             return;
-        bool is_zone_free = count_in_zone(planner, replica_set, to->zone, /* not_counted */ from->id) == 0;
-        if (!is_zone_free)
+        if (count_in_zone(planner, replica_set, to->zone, /* not_counted */ from->id) >= in_old_zone)
             return;
 
         remove_from_replica_set(planner, replica_set, from->id);
@@ -347,6 +346,47 @@ static void assert_placed(struct planner *planner, const struct members_replica_
         assert(replica_set->ids[i - 1] < replica_set->ids[i]);
 }
 
+/* Returns how many of a slot's replicas one zone may have, so that the others are a majority. */
+static uint32_t zone_limit(uint32_t replicas)
+{
+    return (replicas - 1) / 2;
+}
+
+bool placement_can_span_zones(const struct members *table)
+{
+    /* Fill each zone up to its limit, and see whether that gives enough replicas. */
+    const char *zones[MEMBERS_LIVE_MAX];
+    uint32_t count = 0;
+    bool has_zones = false;
+    for (uint32_t i = 0; i < table->rows_count && count < MEMBERS_LIVE_MAX; i++) {
+        const struct members_row *row = &table->rows[i];
+        uint32_t in_zone = 0;
+        for (uint32_t k = 0; k < count && row->zone[0] != 0; k++)
+            in_zone += strcmp(zones[k], row->zone) == 0;
+        if (row->state == MEMBERS_ACTIVE && in_zone < zone_limit(table->replica_count)) {
+            zones[count++] = row->zone;
+            has_zones |= row->zone[0] != 0;
+        }
+    }
+    return has_zones && count >= table->replica_count;
+}
+
+const char *placement_fatal_zone(const struct members *table, const struct members_replica_set *replica_set)
+{
+    const char *zones[RAFT_MEMBERS_MAX];
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        const struct members_row *row = members_find(table, replica_set->ids[i]);
+        zones[i] = row != NULL ? row->zone : "";
+
+        uint32_t in_zone = 0;
+        for (uint8_t k = 0; k <= i && zones[i][0] != 0; k++)
+            in_zone += strcmp(zones[k], zones[i]) == 0;
+        if (in_zone > MAX(zone_limit(replica_set->count), 1u))
+            return zones[i];
+    }
+    return NULL;
+}
+
 bool placement_plan(struct members *table, uint32_t slot_count)
 {
     return placement_plan_around(table, slot_count, &(struct placement_down){0});
@@ -377,9 +417,9 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
     /* Steps 2 and 3. Surplus replicas, as after a lower replica_count, are removed here too. */
     for (uint32_t i = 0; i < slot_count; i++) {
         struct members_replica_set *replica_set = &table->replica_sets[i];
-        spread_zones(&planner, replica_set);
         while (replica_set->count > planner.replicas_wanted)
             remove_from_replica_set(&planner, replica_set, find_best_to_remove(&planner, replica_set)->id);
+        spread_zones(&planner, replica_set);
         while (replica_set->count < planner.replicas_wanted)
             add_to_replica_set(&planner, replica_set, find_best_to_add(&planner, replica_set, /* replaced */ 0)->id);
     }

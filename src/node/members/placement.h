@@ -20,6 +20,12 @@ bool placement_is_down(const struct placement_down *down, node_id id);
 /* Assigns slot_count slots to nodes in the table, moving as few replicas as possible. The nodes in `down` are the first
  * to lose a replica, and the last to get one. Returns false if no node can hold slots. */
 bool placement_plan_around(struct members *table, uint32_t slot_count, const struct placement_down *down);
+/* Returns whether the active members have zones, and these allow a placement that survives the loss of any one.
+ * placement_plan then finds such a placement. */
+bool placement_can_span_zones(const struct members *table);
+/* Returns a zone that has several of the replicas, and without which the others are no majority; NULL: there is none.
+ * The text belongs to the table. */
+const char *placement_fatal_zone(const struct members *table, const struct members_replica_set *replica_set);
 /* Gives all slots of node `from` to node `to`, which must have no slots yet. */
 void placement_substitute(struct members *table, node_id from, node_id to);
 bool placement_is_equal(const struct members_replica_set *a, const struct members_replica_set *b);

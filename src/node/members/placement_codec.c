@@ -34,7 +34,6 @@ static void change_fields(struct codec *codec, struct node_member_change *change
     CODEC_NUMBERS(codec, &change->revision);
     codec_u8(codec, &change->replica_count, RAFT_MEMBERS_MAX);
     codec_string(codec, change->address, sizeof(change->address));
-    codec_string(codec, change->zone, sizeof(change->zone));
     codec_string(codec, change->name, sizeof(change->name));
 }
 

@@ -12,9 +12,6 @@
 
 bool probe_start(struct node *node, struct node_call *call, const struct node_member_change *change)
 {
-    if (call->priv.is_probed)
-        return false;
-
     uint64_t number = ++node->membership->probes_count;
     if (!node->world.probe(node->world.arg, number, change->address))
         return false;
@@ -100,13 +97,11 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
         return;
 
     list_remove(&call->priv.link);
-    call->priv.is_probed = true;
     enum err err = probe_check(node, change.name, change.address, found, &why);
     if (err != OK) {
         waiter_finish(node, call, err, why.text);
         return;
     }
-    /* Handle the request again from the start, because the member table may have changed during the probe. is_probed
-     * prevents a second probe. */
-    member_change(&node->groups[0], call);
+    /* Handle the request again from the start, because the member table may have changed during the probe. */
+    change_continue(&node->groups[0], call, found->zone);
 }

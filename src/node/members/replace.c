@@ -142,7 +142,7 @@ static enum err plan_replacement(const struct node *node, const struct members_r
     memcpy(change.name, row->name, sizeof(change.name));
     (void)snprintf(change.address, sizeof(change.address), "%s",
                    row->address[0] != 0 ? row->address : node_address_of(node, row));
-    return change_make_table(node, &change, next, why);
+    return change_make_table(node, &change, /* zone: that of the old member */ "", next, why);
 }
 
 void node_explain_blank(const struct node *node, node_id member, struct why *why)

@@ -64,9 +64,10 @@ struct offer {
 
 /* State of grow.c, with which a cluster of one node probes the other nodes of 'cluster.members'. */
 struct growth {
-    uint64_t probe_number;                /* number of the pending probe; 0: none */
-    uint32_t probed_index;                /* index of the probed node in options.members */
-    bool are_all_addable;                 /* every node probed so far in this pass over the list can be added */
+    uint64_t probe_number; /* number of the pending probe; 0: none */
+    uint32_t probed_index; /* index of the probed node in options.members */
+    bool are_all_addable;  /* every node probed so far in this pass over the list can be added */
+    char zones[NODE_MEMBERS_MAX][NODE_ZONE_MAX_BYTES + 1]; /* of the nodes that were found addable, by that index */
     bool has_probed_all;                  /* every listed node has been probed at least once since startup */
     char obstacle[NODE_NOTICE_MAX_BYTES]; /* why a listed node could not be added lately; "": unknown */
     bool is_startup_wait_over;            /* until then, the node refuses requests with ERR_STARTING */
@@ -215,10 +216,12 @@ bool change_update_row(const struct node *node, struct members_row *row);
 bool change_must_wait(const struct node *node);
 /* Returns `wanted` if no member has ever had that id, else the lowest unused id. wanted may be 0. */
 node_id change_choose_id(const struct members *table, node_id wanted);
-/* Validates the change and builds the resulting table in *next. Sets change->id for a new node. The caller frees
- * *next, also after an error. */
-enum err change_make_table(const struct node *node, struct node_member_change *change, struct members *next,
-                           struct why *why);
+/* Validates the change and builds the resulting table in *next. Sets change->id for a new node, whose zone is
+ * `zone`. The caller frees *next, also after an error. */
+enum err change_make_table(const struct node *node, struct node_member_change *change, const char *zone,
+                           struct members *next, struct why *why);
+/* Handles a NODE_CALL_MEMBER. zone: that of the node to be added, from its probe; NULL: there has been no probe. */
+void change_continue(struct group *group, struct node_call *call, const char *zone);
 /* Builds the table that undoes a replacement. The member `row` seemed to have lost its disk, and was being replaced
  * by a successor with its name, but is now back with its data. It gets its slots back, and the successor leaves
  * instead. The caller frees *next. */
@@ -230,7 +233,7 @@ enum err change_add_configured(struct node *node, struct why *why);
 
 /* ---- probe.c --------------------------------------------------------------------------------- */
 /* Starts a probe of the node to be added, and returns true. When the answer arrives, the call continues in
- * member_change. Returns false if the call has had its probe already, or no probe can be sent. */
+ * change_continue. Returns false if no probe can be sent. */
 bool probe_start(struct node *node, struct node_call *call, const struct node_member_change *change);
 /* Checks that the probed node, `found`, can be added with this name and address.
  * Errors: ERR_CONFLICT; why says what to correct. */

@@ -180,6 +180,7 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
                                     .identity = answer->identity,
                                     .standing = answer->standing,
                                     .part = answer->part,
+                                    .zone = answer->zone,
                                     .cluster_id = answer->cluster_id,
                                     .text = ""};
         memcpy(found.name, answer->name, sizeof(found.name));

@@ -92,6 +92,7 @@ struct machine {
 
     uint64_t probe; /* number of its query to an address; 0: none */
     node_id probed;
+    char zone[8];           /* its option node.zone, from the next start on */
     const char *cluster_id; /* its answer to such a query; borrowed */
 
     struct history *history; /* the simulator's; NULL in unit tests */

@@ -190,7 +190,7 @@ void machine_meet(struct machine *machine)
         node_peer_up(machine->node, id,
                      &(struct node_peer_hello){.http_address = "",
                                                .version = "simulated",
-                                               .zone = "",
+                                               .zone = other->zone,
                                                .incarnation = other->incarnation,
                                                .is_blank = cluster_identity_is_none(node_identity(other->node)),
                                                .part = *node_part(other->node),
@@ -270,6 +270,7 @@ void machine_options(struct machine *machine, struct node_options *options, stru
     memset(machine->met_boots, 0, sizeof(machine->met_boots));
     memset(machine->refused_boots, 0, sizeof(machine->refused_boots));
     memcpy(members, world->members, WORLD_NODES_MAX * sizeof(*members));
+    options->zone = machine->zone;
     options->members = members;
     options->members_count = world->founders;
     if (machine->id > world->founders) {

@@ -38,6 +38,7 @@ static bool answer_probe(struct machine *machine)
                                     .incarnation = other->incarnation,
                                     .feature_level = other->level,
                                     .slot_count = world->slots,
+                                    .zone = other->zone,
                                     .cluster_id = other->cluster_id,
                                     .text = ""};
         memcpy(found.name, world->members[other->id - 1].name, sizeof(found.name));

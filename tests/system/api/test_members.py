@@ -37,7 +37,6 @@ def test_changes_are_refused(daemon):
         {"name": "a.b", "address": "h:1"},
         {"name": "4", "address": 1},
         {"name": 4, "address": "h:1"},
-        {"name": "4", "address": "h:1", "zone": 3},
         {"name": "4", "address": "h:1", "replaces": 0},
     ):
         equal(client.post("/v1/admin/nodes", body, expect=400).json["code"], "bad_parameter", f"{body}")

@@ -437,7 +437,7 @@ def test_a_degraded_home_is_left(nodes, call, fronts, room):
 
 @behind_fronts
 def test_a_degraded_leader_and_the_return_to_it(nodes, call, fronts, room):
-    """Node 1 goes on naming node 2 as the leader. A pause of the machine can outlast the time that it is avoided."""
+    """Node 1 goes on naming node 2 as the leader. A pause of the machine can outlast the avoidance."""
 
     def is_avoided():
         return [fronts.visits(call, "channel", room) for _ in range(3)] == [[1]] * 3

@@ -89,15 +89,15 @@ check_zsh() {
     ask_zsh lethectl '' && offers "$temp/offered" node &&
         ask_zsh lethectl -s host:5001 '' && offers "$temp/offered" status &&
         ask_zsh lethectl node re && offers "$temp/offered" replace &&
-        ask_zsh lethectl node add --zo && offers "$temp/offered" --zone &&
-        ask_zsh lethectl import '' && ! offers "$temp/offered" --zone >/dev/null
+        ask_zsh lethectl node add --dr && offers "$temp/offered" --dry-run &&
+        ask_zsh lethectl status '' && ! offers "$temp/offered" --dry-run >/dev/null
 }
 
 check_bash() {
     ask_bash lethectl '' && offers "$temp/offered" node && offers "$temp/offered" status &&
         ask_bash lethectl -s host:5001 '' && offers "$temp/offered" status &&
         ask_bash lethectl --server=host:5001 node re && offers "$temp/offered" replace && offers "$temp/offered" remove &&
-        ask_bash lethectl node add --zo && offers "$temp/offered" --zone &&
+        ask_bash lethectl node add --dr && offers "$temp/offered" --dry-run &&
         ask_bash lethectl delete-log list --op && offers "$temp/offered" --operator &&
         ask_bash lethectl channel list -o js && [ "$(cat "$temp/offered")" = json ] &&
         ask_bash lethectl node drain --op && ! offers "$temp/offered" --operator >/dev/null
@@ -107,7 +107,7 @@ check_fish() {
     ask_fish 'lethectl ' && offers "$temp/offered" node &&
         ask_fish 'lethectl -s host:5001 ' && offers "$temp/offered" status &&
         ask_fish 'lethectl node re' && offers "$temp/offered" replace &&
-        ask_fish 'lethectl node add --zo' && offers "$temp/offered" --zone &&
+        ask_fish 'lethectl node add --dr' && offers "$temp/offered" --dry-run &&
         ask_fish 'lethectl delete-log list --op' && offers "$temp/offered" --operator
 }
 

@@ -295,3 +295,17 @@ tests:
               summary: "a is degraded: syncs take 480ms, 2ms on the others"
               description: "Other nodes have taken over its leaderships where they can. 'lethectl status' has the details."
               runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodedegraded
+
+  - name: replicas take long to move to other zones
+    interval: 1m
+    input_series:
+      - series: 'lethe_alarms{job="lethe",instance="a",kind="zone_at_risk"}'
+        values: '1x70'
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 55m
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="LetheZoneAtRisk"}', value: 1}

@@ -17,9 +17,9 @@ START_TEST(test_node_changes)
 {
     static const struct {
         const char *words[8], *line, *body;
-    } rows[] = {{{"node", "add", "4@h:11110", "--zone", "z"},
+    } rows[] = {{{"node", "add", "4@h:11110"},
                  "POST /v1/admin/nodes HTTP",
-                 "{\"name\":\"4\",\"address\":\"h:11110\",\"zone\":\"z\",\"dry_run\":false}"},
+                 "{\"name\":\"4\",\"address\":\"h:11110\",\"dry_run\":false}"},
                 {{"node", "add", "4@[::1]:1"},
                  "POST /v1/admin/nodes HTTP",
                  "{\"name\":\"4\",\"address\":\"[::1]:1\",\"dry_run\":false}"},

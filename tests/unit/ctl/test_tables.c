@@ -240,8 +240,8 @@ START_TEST(test_completion_after_flags)
     ck_assert_str_eq(probe.out, "raft-log\n");
     ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host", "help", "node", "dr"), CTL_OK);
     ck_assert(probe_said(&probe, "drain\t"));
-    ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host", "node", "add", "--zo"), CTL_OK);
-    ck_assert(probe_said(&probe, "--zone\t"));
+    ck_assert_int_eq(PROBE(&probe, "__complete", "-s", "host", "node", "add", "--dr"), CTL_OK);
+    ck_assert(probe_said(&probe, "--dry-run\t"));
     ck_assert_int_eq(PROBE(&probe, "__complete", "--ser"), CTL_OK);
     ck_assert(probe_said(&probe, "--server\t"));
     ck_assert_int_eq(PROBE(&probe, "__complete", "-s", ""), CTL_OK); /* a host, not a command */

@@ -465,7 +465,7 @@ END_TEST
 START_TEST(operations_on_nodes)
 {
     start();
-    ck_assert_int_eq(post("/v1/admin/nodes", "{\"name\":\"7\",\"address\":\"h:1\",\"zone\":\"rack-1\"}"), 202);
+    ck_assert_int_eq(post("/v1/admin/nodes", "{\"name\":\"7\",\"address\":\"h:1\"}"), 202);
     ck_assert(client_has(&client, "Location: /v1/jobs/members-3\r\n"));
     ck_assert_str_eq(client.body,
                      "{\"revision\":3,\"replica_count\":3,\"up_replica_count\":3,\"done\":false,\"job\":\"members-3\","
@@ -481,7 +481,7 @@ START_TEST(operations_on_nodes)
                                       "{\"name\":\"7\",\"address\":5}",
                                       "{\"name\":\"7\",\"address\":\"h:1\\n\"}",
                                       "{\"name\":\"7\",\"address\":\"h:1\",\"dry_run\":1}",
-                                      "{\"name\":\"7\",\"address\":\"h:1\",\"zone\":[]}"};
+                                      "{\"name\":\"7\",\"address\":\"h:1\",\"zone\":\"rack-1\"}"};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         ck_assert_msg(post("/v1/admin/nodes", bad[i]) == 400, "%s", bad[i]);
     ck_assert_int_eq(post("/v1/admin/nodes/3:undrain", ""), 202);

@@ -147,6 +147,30 @@ END_TEST
 
 /* Zones with 3, 2 and 1 nodes, and eight slots with two replicas. The result must be 3, 3, 2; 3,
  * 3; 2 in any order. */
+/* Otherwise the leader of slot 0 would plan again and again. */
+START_TEST(a_plan_spans_the_zones_whenever_that_is_possible)
+{
+    struct rng rng = rng_of(1);
+    unsigned possible = 0;
+    for (int round = 0; round < 500; round++) {
+        struct members table = table_of((uint32_t)rng_between(&rng, 3, 12), (uint8_t)rng_between(&rng, 1, 7));
+        ck_assert(placement_plan(&table, 16));
+
+        /* The nodes get their zones afterwards. Some get none. */
+        for (uint32_t i = 0; i < table.rows_count; i++)
+            table.rows[i].zone[0] = "aaabbcd"[rng_below(&rng, 8)];
+        if (placement_can_span_zones(&table)) {
+            possible++;
+            ck_assert(placement_plan(&table, 16));
+            for (uint32_t slot = 0; slot < 16; slot++)
+                ck_assert_ptr_null(placement_fatal_zone(&table, &table.replica_sets[slot]));
+        }
+        members_done(&table);
+    }
+    ck_assert_uint_gt(possible, 100);
+}
+END_TEST
+
 START_TEST(slots_are_even_in_uneven_zones)
 {
     struct rng rng = rng_of(7);
@@ -281,6 +305,7 @@ Suite *suite_place(void)
     tcase_add_test(tcase, a_new_node_gets_its_share_with_the_fewest_moves);
     tcase_add_test(tcase, a_leaving_node_holds_nothing_and_a_draining_one_only_what_is_needed);
     tcase_add_test(tcase, replicas_are_in_different_zones);
+    tcase_add_test(tcase, a_plan_spans_the_zones_whenever_that_is_possible);
     tcase_add_test(tcase, slots_are_even_in_uneven_zones);
     tcase_add_test(tcase, random_changes_keep_the_placement_valid);
     tcase_add_test(tcase, leaders_become_even);
