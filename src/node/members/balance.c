@@ -52,17 +52,22 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
     while (plan->moves_count < moves_max) {
         /* Find the move with the greatest gain: how many more slots the old leader leads than the new one. The gain
          * must exceed 1. For nodes that lead 5 and 3 slots, a move gives 4 and 4; for 4 and 3, it would only swap. */
-        uint32_t best_slot = 0, best_gain = 1;
+        uint32_t best_slot = 0, best_gain = 0;
         uint8_t best_to = BALANCE_NO_NODE;
         for (uint32_t i = 0; i < slots_count; i++) {
             if (slots[i].leader == BALANCE_NO_NODE)
                 continue;
             uint8_t to = find_candidate(&slots[i], capacity, plan);
             uint32_t leader_slots_count = plan->nodes[slots[i].leader].after;
-            if (to != BALANCE_NO_NODE && leader_slots_count > plan->nodes[to].after + best_gain) {
+            if (to == BALANCE_NO_NODE || leader_slots_count <= plan->nodes[to].after + 1)
+                continue;
+
+            /* Without the term, the first few slots would take all moves, and keep interrupting the same clients. */
+            uint32_t gain = leader_slots_count - plan->nodes[to].after;
+            if (gain > best_gain || (gain == best_gain && slots[i].term < slots[best_slot].term)) {
                 best_slot = i;
                 best_to = to;
-                best_gain = leader_slots_count - plan->nodes[to].after;
+                best_gain = gain;
             }
         }
         if (best_to == BALANCE_NO_NODE)
@@ -107,6 +112,7 @@ static void add_candidate(struct balance_slot *slot, uint8_t node)
 
 void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, struct node_leader_plan *plan)
 {
+    slot->term = view->term;
     set_and_count_leader(slot, view->leader, plan);
     for (uint32_t i = 0; i < view->voters_count; i++)
         add_candidate(slot, find_node_index(plan, view->voters[i]));
@@ -201,6 +207,8 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     uint32_t low_mb = space_low_mb(&group->node->options);
     struct raft_status status;
     raft_status(group->raft, &status);
+
+    slot->term = status.term;
 
     /* No transfer should start during another one, or during a change of the Raft configuration. */
     bool is_busy = status.transferring || status.config_pending || is_sending_copy(&status);

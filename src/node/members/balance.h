@@ -10,6 +10,7 @@ enum { BALANCE_NO_NODE = UINT8_MAX };
 
 /* A slot as the planner sees it. Each node is given as an index into node_leader_plan.nodes. */
 struct balance_slot {
+    raft_term term; /* of equally good moves, that of the slot with the fewest elections comes first */
     uint8_t leader; /* BALANCE_NO_NODE: the slot has no known leader */
     uint8_t candidates_count;
     uint8_t candidates[RAFT_MEMBERS_MAX]; /* nodes that could lead the slot */

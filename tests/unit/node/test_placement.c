@@ -269,6 +269,19 @@ END_TEST
 
 /* Moves at most `most` leaders, no more to a node than it can take, only to members of the slot,
  * and none for a difference of one. */
+START_TEST(the_slot_that_has_moved_least_moves_first)
+{
+    struct balance_slot slots[LED_SLOTS];
+    struct node_leader_move moves[LED_SLOTS];
+    struct node_leader_plan plan = plan_of(slots, moves);
+    for (uint32_t i = 0; i < LED_SLOTS; i++)
+        slots[i].term = i == 5 ? 1 : 2;
+
+    balance_plan(slots, LED_SLOTS, (uint32_t[]){0, 1, 0}, /* moves_max */ 1, &plan);
+    ck_assert_uint_eq(moves[0].slot, 5);
+}
+END_TEST
+
 START_TEST(leaders_move_within_bounds)
 {
     struct balance_slot slots[LED_SLOTS];
@@ -309,6 +322,7 @@ Suite *suite_place(void)
     tcase_add_test(tcase, slots_are_even_in_uneven_zones);
     tcase_add_test(tcase, random_changes_keep_the_placement_valid);
     tcase_add_test(tcase, leaders_become_even);
+    tcase_add_test(tcase, the_slot_that_has_moved_least_moves_first);
     tcase_add_test(tcase, leaders_move_within_bounds);
     suite_add_tcase(suite, tcase);
     return suite;
