@@ -137,7 +137,7 @@ cluster:
     # Minimum number of entries to keep in total, counting also those that are not applied yet.
     # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #min_keep_logs: 10000
-    # Size above which the log of a slot drops its oldest entries, in spite of the minimums.
+    # Size above which the log of a slot drops its oldest entries, in spite of the minimums. It keeps those that a replica needs after a running copy.
     # Must be a size like 8MiB or a number of bytes, from 1MiB to 1TiB. Applied by a reload (SIGHUP).
     #max_bytes: 64MiB
 
