@@ -357,21 +357,27 @@ static struct node_verdict judge(const struct node *node)
         struct frame_delay pings = ping_bounds(link, now_ms);
         if (link->waited_s >= CUT_S)
             pings.at_least_ms = waited_ms_of(link, now_ms);
-        seen.peers[seen.peers_count++] = (struct observed_peer){
-            .id = peer->member.id, .pings = pings, .distance_ms = link->distance_ms, .report = report_of(node, peer)};
+        seen.peers[seen.peers_count++] = (struct observed_peer){.id = peer->member.id,
+                                                                .pings = pings,
+                                                                .distance_ms = link->distance_ms,
+                                                                .is_slow = fitness_of_peer(node, peer) == FITNESS_SLOW,
+                                                                .report = report_of(node, peer)};
     }
     return verdict_of(&seen);
 }
 
 /* Sets the verdict in force from the one that was just reached. A node may look well only because it has less to do
- * now. So each relapse makes the next probation longer, and leaders do not move back and forth. */
-static void update_verdict(struct node *node, const struct node_verdict *reached)
+ * now. So each relapse makes the next probation longer, and leaders do not move back and forth. Returns whether
+ * the node is on probation: the verdict in force is an earlier one. */
+static bool update_verdict(struct node *node, const struct node_verdict *reached)
 {
     struct health *health = node->health;
+    bool is_milder = reached->cause == NODE_WELL || (is_slow(node) && fitness_of(reached->cause) != FITNESS_SLOW);
+    if (is_milder && node->now_ms < health->trusted_ms)
+        return true;
     if (reached->cause == NODE_WELL) {
-        if (node->now_ms >= health->trusted_ms)
-            health->verdict = *reached;
-        return;
+        health->verdict = *reached;
+        return false;
     }
 
     if (health->verdict.cause == NODE_WELL) {
@@ -381,6 +387,7 @@ static void update_verdict(struct node *node, const struct node_verdict *reached
     }
     health->verdict = *reached;
     health->trusted_ms = node->now_ms + health->probation_ms;
+    return false;
 }
 
 /* Tells the operator of the verdict in force. A far node is where it was meant to be, so it has no alarm. */
@@ -407,7 +414,7 @@ static void announce(struct node *node, bool has_changed, bool is_on_probation)
     if (has_changed)
         log_warn("node", "this node is degraded, and others lead if they can", "why=%s", LOG_QUOTED(reason));
     if (is_on_probation) {
-        alarm_hold(node, NODE_ALARM_DEGRADED, "%s; that has ended, and the node is trusted again in %" PRIu64 " s",
+        alarm_hold(node, NODE_ALARM_DEGRADED, "%s; unless that recurs, the node is trusted again in %" PRIu64 " s",
                    reason, (health->trusted_ms - node->now_ms + 999) / 1000);
     } else {
         alarm_hold(node, NODE_ALARM_DEGRADED, "%s", reason);
@@ -432,10 +439,10 @@ static bool renew_verdict(struct node *node)
     enum fitness before = fitness_of(node->health->verdict.cause);
     pardon_if_cleared(node);
     struct node_verdict reached = judge(node);
-    update_verdict(node, &reached);
+    bool is_on_probation = update_verdict(node, &reached);
 
     bool has_changed = fitness_of(node->health->verdict.cause) != before;
-    announce(node, has_changed, /* is_on_probation */ reached.cause == NODE_WELL);
+    announce(node, has_changed, is_on_probation);
     atomic_store_explicit(&node->is_avoided, is_slow(node) && can_others_serve(node), memory_order_relaxed);
     return has_changed;
 }

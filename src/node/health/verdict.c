@@ -142,29 +142,31 @@ static struct node_verdict judge_speed(const struct observations *seen)
 
 /* ---- a bad link ------------------------------------------------------------------------------- */
 
-/* A link is bad if the way over a third node is much shorter. That node then reaches both ends, and should lead (Ng et
- * al., "Omni-Paxos", EuroSys 2023, section 2). A cut link is one whose ping never ends. If the peer is down, no way is
- * shorter. */
-static struct node_verdict judge_links(const struct observations *seen)
+/* Judges the link to `peer`. It is bad if the way over a third node is much shorter. That node then reaches both ends,
+ * and should lead (Ng et al., "Omni-Paxos", EuroSys 2023, section 2). A cut link is one whose ping never ends.
+ *
+ * The peer must be sound: not slow, and well connected with a majority. Otherwise the fault is the peer's, and is no
+ * worse for this node than if the peer were down. */
+static struct node_verdict judge_link(const struct observations *seen, const struct observed_peer *peer)
 {
+    struct node_verdict ret = {.cause = peer->report == NULL ? NODE_CUT_LINK : NODE_SLOW_LINK,
+                               .own_ms = peer->pings.at_least_ms,
+                               .peer = peer->id};
+    uint32_t detours = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
-        const struct observed_peer *peer = &seen->peers[i];
-        for (uint32_t k = 0; k < seen->peers_count; k++) {
-            const struct observed_peer *third = &seen->peers[k];
-            if (third->report == NULL)
-                continue;
+        const struct observed_peer *third = &seen->peers[i];
+        if (third->report == NULL)
+            continue;
 
-            uint32_t detour_ms = third->pings.at_most_ms + link_in(third->report, peer->id).pings.at_most_ms;
-            if (is_much_longer(peer->pings.at_least_ms, detour_ms)) {
-                return (struct node_verdict){.cause = peer->report == NULL ? NODE_CUT_LINK : NODE_SLOW_LINK,
-                                             .own_ms = peer->pings.at_least_ms,
-                                             .others_ms = detour_ms,
-                                             .peer = peer->id,
-                                             .third = third->id};
-            }
+        uint32_t detour_ms = third->pings.at_most_ms + link_in(third->report, peer->id).pings.at_most_ms;
+        if (is_much_longer(ret.own_ms, detour_ms) && detours++ == 0) {
+            ret.others_ms = detour_ms;
+            ret.third = third->id;
         }
     }
-    return (struct node_verdict){.cause = NODE_WELL};
+
+    bool is_sound = !peer->is_slow && detours >= (seen->peers_count + 1) / 2;
+    return is_sound ? ret : (struct node_verdict){.cause = NODE_WELL};
 }
 
 /* ---- the verdict ------------------------------------------------------------------------------ */
@@ -177,8 +179,12 @@ struct node_verdict verdict_of(const struct observations *seen)
     if (seen->hung_ms != 0)
         return (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
 
-    struct node_verdict links = judge_links(seen);
-    return links.cause != NODE_WELL ? links : speed;
+    for (uint32_t i = 0; i < seen->peers_count; i++) {
+        struct node_verdict link = judge_link(seen, &seen->peers[i]);
+        if (link.cause != NODE_WELL)
+            return link;
+    }
+    return speed;
 }
 
 void verdict_describe(const struct node_verdict *verdict, char *ret_text, size_t size)

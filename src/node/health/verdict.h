@@ -16,6 +16,7 @@ struct observed_peer {
     node_id id;
     struct frame_delay pings; /* from this node to the peer */
     uint16_t distance_ms;     /* the shortest of those pings since this node started */
+    bool is_slow;             /* by its own verdict */
     /* What the peer has measured; borrowed. NULL: it does not answer, so its last report may be out of date */
     const struct frame_health *report;
 };

@@ -12,7 +12,7 @@ enum { NODES_MAX = 9 };
 struct measured {
     uint32_t count;
     uint16_t syncs_ms[NODES_MAX + 1], pings_ms[NODES_MAX + 1][NODES_MAX + 1];
-    bool is_down[NODES_MAX + 1];
+    bool is_down[NODES_MAX + 1], is_slow[NODES_MAX + 1];
 };
 
 static struct frame_delay ping_of(const struct measured *measured, node_id from, node_id to)
@@ -34,7 +34,8 @@ static struct node_verdict verdict_at(const struct measured *measured, node_id s
         struct frame_delay pings = ping_of(measured, self, id);
         bool answers = pings.at_least_ms != FRAME_DELAY_MAX_MS;
         if (id != self)
-            seen.peers[seen.peers_count++] = (struct observed_peer){id, pings, 0, answers ? &reports[id] : NULL};
+            seen.peers[seen.peers_count++] =
+                (struct observed_peer){id, pings, 0, measured->is_slow[id], answers ? &reports[id] : NULL};
     }
     return verdict_of(&seen);
 }
@@ -86,6 +87,17 @@ START_TEST(slow_links_of_one_node_are_blamed_on_that_node_alone)
 }
 END_TEST
 
+START_TEST(the_links_of_an_unsound_node_are_not_blamed)
+{
+    /* Node 1 reaches only node 5. */
+    enum { CUT = FRAME_DELAY_MAX_MS };
+    assert_reason(&(struct measured){.count = 5, .pings_ms = {[1] = {0, 0, CUT, CUT, CUT, 0}}}, 2, "well");
+
+    /* Node 1 loses packets, and knows it. Node 3 has been lucky lately. */
+    assert_reason(&(struct measured){.count = 3, .pings_ms = {[1][2] = 300}, .is_slow = {[1] = true}}, 2, "well");
+}
+END_TEST
+
 START_TEST(only_a_minority_is_slow)
 {
     struct rng rng = rng_of(1);
@@ -114,5 +126,6 @@ Suite *suite_verdict(void)
 {
     return UNIT_SUITE("verdict", 60, a_slow_disk_is_named_with_both_times,
                       a_difference_that_no_user_notices_is_no_fault, a_bad_link_is_blamed_on_both_ends,
-                      slow_links_of_one_node_are_blamed_on_that_node_alone, only_a_minority_is_slow);
+                      slow_links_of_one_node_are_blamed_on_that_node_alone, the_links_of_an_unsound_node_are_not_blamed,
+                      only_a_minority_is_slow);
 }
